@@ -21,6 +21,7 @@ type localWaiter struct {
 	entry     *waitline.Waiter[*holding.Hold]
 	role      waitline.Role // as last seen; a Follower may have been promoted since
 	waited    bool          // it has been a Follower, or has found the lock busy
+	cutShort  bool          // the wait ended during an attempt
 	left      bool          // leave was called
 	events    uint64        // PubSub.Events before its last attempt
 	waitErr   error         // why it stopped while it was a Follower
@@ -131,7 +132,8 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	wasHead := w.role == waitline.Head
 	switch {
 	case err != nil && w.a.waitCtx.Err() != nil:
-		return reply, err // it was cut short, which says nothing about Redis or the lock
+		w.cutShort = true
+		return reply, err // which says nothing about Redis or the lock
 	case err != nil:
 		w.role = w.a.engine.Client.WaitQueues.Demote(w.entry)
 		w.recordError(err)
@@ -326,9 +328,8 @@ func (w *localWaiter) leave(h *holding.Hold) {
 	}
 	w.left = true
 	if h == nil {
-		if w.withdraw(); w.requestTimedOut() {
-			w.a.engine.Client.WaitQueues.RecordTimeout(w.entry)
-		}
+		w.withdraw()
+		w.recordTimeout()
 	} else if w.role == waitline.Head && w.entry.Queue.State != nil {
 		w.returnTicket()
 		w.head().place = place{}
@@ -343,7 +344,7 @@ func (w *localWaiter) leave(h *holding.Hold) {
 	if w.handedOff != nil {
 		w.handedOff.End(holding.Unlocked)
 	}
-	if h != nil && w.waited && w.a.standalone { // a group needs its members' OnEnd
+	if h != nil && w.waited {
 		w.watchWork(h)
 	}
 }

@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -14,29 +15,36 @@ import (
 // waitline/order.go has the rule. Exclusion does not depend on it, because it only decides
 // which caller makes the next attempt, with an owner of its own.
 
-// requestTimedOut reports whether the waiter gives up because its context has ended, or has
-// hardly any time left. The end of a wait alone does not count, because that does not limit
-// the work. A panic in the context must not keep the waiter from leaving its queue.
-func (w *localWaiter) requestTimedOut() bool {
-	defer func() { _ = recover() }()
-	a := w.a
-	if a.ctx.Err() != nil {
-		return true
+// recordTimeout reports to the queue if the waiter gives up because its context has ended, or
+// has hardly any time left. The end of a wait alone does not count, because that does not
+// limit the work.
+func (w *localWaiter) recordTimeout() {
+	defer func() { _ = recover() }() // a panic in the context must not keep it in the queue
+	queues, err := &w.a.engine.Client.WaitQueues, w.a.ctx.Err()
+	if err == nil && !w.isNearDeadline() {
+		return
 	}
-	deadline, limited := a.ctx.Deadline()
-	waitEnd, _ := a.waitCtx.Deadline()
+	canceled := errors.Is(err, context.Canceled)
+	queues.RecordTimeout(w.entry, canceled)
+	if canceled && w.waited && w.cutShort {
+		// If several requests are canceled per round trip, no attempt returns a hold. A waiter
+		// with a deadline gives way in time instead, unless Redis stalls.
+		queues.RecordTurn(w.entry, waitline.TimedOut, 0)
+	}
+}
+
+// isNearDeadline reports whether the wait is over, and the context ends soon after it.
+func (w *localWaiter) isNearDeadline() bool {
+	deadline, limited := w.a.ctx.Deadline()
+	waitEnd, _ := w.a.waitCtx.Deadline()
 	return limited && (w.timeliness == gaveWay || !time.Now().Before(waitEnd)) &&
-		deadline.Sub(waitEnd) < a.engine.Client.WaitQueues.Waited(w.entry)/4
+		deadline.Sub(waitEnd) < w.a.engine.Client.WaitQueues.Waited(w.entry)/4
 }
 
 // minWork is how long a context must outlive the acquisition to count as that of the work.
 const minWork = time.Millisecond
 
-// watchWork reports to the queue if the end of the request stops the work under h. The
-// waiters of an overloaded semaphore all acquire just in time, so none times out in the queue.
-//
-// A context may also limit only the wait. Its end therefore counts only if the hold ends
-// soon afterwards, and if the request has spent most of its time waiting.
+// watchWork reports to the queue whether the request outlasts h.
 func (w *localWaiter) watchWork(h *holding.Hold) {
 	defer func() { _ = recover() }() // a panic in the context must not leak the hold
 	entry, queues := w.entry, &w.a.engine.Client.WaitQueues
@@ -44,20 +52,43 @@ func (w *localWaiter) watchWork(h *holding.Hold) {
 	if done == nil {
 		return
 	}
+	deadline, limited := w.a.ctx.Deadline()
 	waited, acquired := queues.Waited(entry), time.Now()
 	var endedAfter atomic.Int64 // 0 until the end of ctx has been noticed
 	stop := context.AfterFunc(w.a.ctx, func() { endedAfter.Store(int64(max(time.Since(acquired), 1))) })
-	h.OnEnd(func(holding.MemberHold, error) {
+	h.Watch(func(used bool) {
 		stop()
 		select {
 		case <-done:
-			held := time.Since(acquired)
-			if work := cmp.Or(time.Duration(endedAfter.Load()), held); work > max(held/2, minWork) && held < waited {
-				queues.RecordInterruption(entry)
-			}
 		default:
+			if used {
+				queues.RecordTurn(entry, waitline.Completed, 0)
+			}
+			return
+		}
+		held, left := time.Since(acquired), never
+		worked := cmp.Or(time.Duration(endedAfter.Load()), held)
+		if limited {
+			left = deadline.Sub(acquired) - worked
+		}
+		if worked < waited { // otherwise no order would have given it much more time
+			queues.RecordTurn(entry, classifyTurn(waited, worked, left), held-worked)
 		}
 	})
+}
+
+// classifyTurn returns why a context has ended during its hold. left is the time that then
+// remained until its deadline.
+func classifyTurn(waited, worked, left time.Duration) waitline.Turn {
+	switch {
+	case left <= 0:
+		return waitline.TimedOut
+	case worked <= minWork: // the context limits only the wait
+		return waitline.CanceledByCaller
+	case left < waited: // passing over such callers on suspicion could make them time out
+		return waitline.CanceledByCaller
+	}
+	return waitline.Canceled
 }
 
 // yield makes the head a Follower again if a newer waiter should make the attempt that is

@@ -65,7 +65,7 @@ func HasAllMembers[L Keyed](h locking.Hold, members ...L) bool {
 			return false
 		}
 		o.mu.Lock()
-		joined := len(o.holds) == 1 && o.holds[0].lifecycle.onEnd != nil
+		joined := len(o.holds) == 1 && o.holds[0].joined
 		o.mu.Unlock()
 		if !joined {
 			return false

@@ -24,6 +24,7 @@ type Hold struct {
 	expired      bool             // lost by expiry; its fixed lease runs on in Redis
 	unlimited    bool             // the caller passed WithMaxHold(0), as Lead does
 	claimed      bool             // see MarkClaimed
+	joined       bool             // a group has combined it with others; see OnEnd
 	leaseLimited bool             // its lease is trusted only in part; see limitLease
 	site         callsite.Site    // where the application acquired it
 	lease        time.Duration    // the lease that the watchdog renews, or the fixed one
@@ -124,9 +125,29 @@ func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	return &ownerContext{ctx, h.owner, CarrierOf(ctx)}
 }
 
-// OnEnd registers fn to be called when the hold ends, or calls it immediately if it has
-// ended. Call it at most once, before the hold is shared.
-func (h *Hold) OnEnd(fn func(h MemberHold, cause error)) { h.lifecycle.OnEnd(&h.owner.mu, h, fn) }
+// OnEnd registers the function of the hold's group to be called when the hold ends, or calls
+// it immediately if it has ended. Call it at most once, before the hold is shared.
+func (h *Hold) OnEnd(fn func(h MemberHold, cause error)) {
+	h.owner.mu.Lock()
+	h.joined = true
+	h.owner.mu.Unlock()
+	h.lifecycle.OnEnd(&h.owner.mu, h, fn)
+}
+
+// Watch is OnEnd for an observer other than the hold's group. used is false if a multi or
+// quorum lock has released the hold before its caller got it.
+func (h *Hold) Watch(fn func(used bool)) {
+	h.lifecycle.OnEnd(&h.owner.mu, h, func(MemberHold, error) {
+		h.owner.mu.Lock()
+		used := h.hasCaller()
+		h.owner.mu.Unlock()
+		fn(used)
+	})
+}
+
+// hasCaller reports whether the hold is a caller's, rather than that of a multi or quorum
+// lock which is still acquiring. The owner's mutex must be held.
+func (h *Hold) hasCaller() bool { return h.deferred == nil && (!h.claimed || h.joined) }
 
 // Extend renews the lock with the given lease. A renewal is idempotent, so Extend retries
 // until Redis replies, ctx is done or the hold ends.

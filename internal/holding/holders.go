@@ -73,7 +73,7 @@ func (o *Owner) callerSite() (site callsite.Site, ok bool) {
 		return 0, false
 	}
 	h := o.holds[0]
-	return h.site, h.deferred == nil && (!h.claimed || h.lifecycle.onEnd != nil)
+	return h.site, h.hasCaller()
 }
 
 // OwnHold describes for an error how this client itself holds the busy lock. It returns ""

@@ -191,12 +191,19 @@ func (l *Lifecycle) Trace(mu *sync.Mutex, span tracing.Hold) {
 }
 
 // OnEnd registers fn to be called when the hold ends, or calls it immediately if it has
-// ended. Call it at most once, before the hold is shared.
+// ended. The function that was registered last is called first.
 func (l *Lifecycle) OnEnd(mu *sync.Mutex, h MemberHold, fn func(h MemberHold, cause error)) {
 	mu.Lock()
 	ended := l.Err
-	if ended == nil {
+	switch earlier := l.onEnd; {
+	case ended != nil:
+	case earlier == nil:
 		l.onEnd = fn
+	default:
+		l.onEnd = func(h MemberHold, cause error) {
+			fn(h, cause)
+			earlier(h, cause)
+		}
 	}
 	mu.Unlock()
 	if ended != nil {

@@ -13,16 +13,16 @@ import "time"
 //
 // A waiter that is passed over keeps its position, and is served if no newer one is left. If
 // it is more patient than expected, it soon is too old to be at risk, and is first again.
-// overload.go has when the rule ends.
+// overload.go has when the rule starts and ends.
 
 // atRisk reports whether w will probably time out before it could finish. The lower bound
-// leaves half of a request's time for its work, and the upper one allows for jitter.
+// leaves half of a request's time for its work.
 func (q *Queue[H]) atRisk(w *Waiter[H]) bool {
 	if !w.cancelable || !q.covers(w) {
 		return false
 	}
-	age, timeout := w.age(), q.overload.timeout
-	return timeout/2 < age && age < timeout+timeout/8
+	age := w.age()
+	return q.overload.timeout/2 < age && !q.overload.isOutlived(age)
 }
 
 // covers reports whether the rule applies to w; see overload.
@@ -36,19 +36,26 @@ func (w *Waiter[H]) age() time.Duration {
 	return w.earlierWait + time.Since(w.since)
 }
 
-// RecordTimeout records that the request of w has ended while it waited. Only the oldest
-// waiter sets the expected age, because the lock would not have gone to another one.
-func (qs *Queues[H]) RecordTimeout(w *Waiter[H]) {
+// RecordTimeout records that the request of w has ended while it waited, by cancellation or
+// else by its deadline. Only the oldest waiter sets the expected age, because the lock would
+// not have gone to another one. No turn was wasted, so this does not start the rule.
+func (qs *Queues[H]) RecordTimeout(w *Waiter[H], canceled bool) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if q := w.Queue; w == q.oldest() && !w.since.IsZero() {
-		q.learnFrom(w)
+	q := w.Queue
+	if w != q.oldest() || w.since.IsZero() {
+		return
+	}
+	q.overload.forgetIfOld()
+	q.overload.expect(w.age())
+	if canceled {
+		q.overload.cancellations = areTimeouts
 	}
 }
 
-// RecordInterruption records that the request of w, which has left its queue with the lock,
-// has ended during its work.
-func (qs *Queues[H]) RecordInterruption(w *Waiter[H]) {
+// RecordTurn records how the request of w fared after its turn had come. w may have left its
+// queue. ago is the time since the request ended, if it has.
+func (qs *Queues[H]) RecordTurn(w *Waiter[H], turn Turn, ago time.Duration) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	name := w.Queue.name
@@ -57,16 +64,20 @@ func (qs *Queues[H]) RecordInterruption(w *Waiter[H]) {
 		q = &Queue[H]{overload: qs.overloads.take(name)}
 		defer func() { qs.overloads.put(name, q.overload) }()
 	}
-	if !q.covers(w) || w.age() > q.overload.timeout { // otherwise it may not have been the oldest
-		q.learnFrom(w)
-	}
-}
-
-// learnFrom makes the queue expect other requests to end at the age of w.
-func (q *Queue[H]) learnFrom(w *Waiter[H]) {
-	if q.overload.timeout = w.age(); !q.covers(w) {
-		q.overload.renew(time.Now())
-		q.firstUncovered = nil
+	o, age := &q.overload, w.age()-ago
+	o.forgetIfOld()
+	switch {
+	case q.covers(w):
+		o.checkExpectation(turn, age)
+	case o.isWasted(turn):
+		o.expect(age)
+		o.credit = max(o.credit-wasteCost, minCredit)
+		if o.credit == minCredit {
+			o.renew(time.Now())
+			q.firstUncovered = nil
+		}
+	case o.credit < creditPerWaiter*q.length:
+		o.credit++
 	}
 }
 

@@ -16,14 +16,75 @@ func joinRequest(qs *Queues[*int], key string, r Request[*int]) *Waiter[*int] {
 
 var cancelable = Request[*int]{Cancelable: true}
 
-// afterTimeout returns queues in which a request has just timed out after a second.
-func afterTimeout() *Queues[*int] {
+// takeTurns lets n requests wait for the given time, and ends each of their turns in one way.
+func takeTurns(qs *Queues[*int], n int, wait time.Duration, turn Turn) {
+	waiters := make([]*Waiter[*int], n)
+	for i := range waiters {
+		waiters[i] = joinRequest(qs, "orders", cancelable)
+	}
+	time.Sleep(wait)
+	for _, w := range waiters {
+		qs.Leave(w)
+		qs.RecordTurn(w, turn, 0)
+	}
+}
+
+// afterWastedTurns returns queues in which holders have just timed out after a second.
+func afterWastedTurns() *Queues[*int] {
 	qs := new(Queues[*int])
-	w := joinRequest(qs, "orders", cancelable)
-	time.Sleep(time.Second)
-	qs.RecordTimeout(w)
-	qs.Leave(w)
+	takeTurns(qs, 2, time.Second, TimedOut)
 	return qs
+}
+
+func TestOnlyWastedTurnsStartTheRule(t *testing.T) {
+	type step func(*Queues[*int])
+	turns := func(n int, turn Turn) step {
+		return func(qs *Queues[*int]) { takeTurns(qs, n, time.Second, turn) }
+	}
+	timeout := func(canceled bool) step {
+		return func(qs *Queues[*int]) {
+			w := joinRequest(qs, "orders", cancelable)
+			time.Sleep(time.Second)
+			qs.RecordTimeout(w, canceled)
+			qs.Leave(w)
+		}
+	}
+	outlive := func(qs *Queues[*int]) { takeTurns(qs, 1, 1200*time.Millisecond, Canceled) }
+	stay := func(qs *Queues[*int]) { joinRequest(qs, "orders", cancelable) }
+	rest := func(*Queues[*int]) { time.Sleep(time.Minute) }
+	canceled := turns(2, Canceled)
+	for name, c := range map[string]struct {
+		steps  []step
+		starts bool
+	}{
+		"timeouts in the queue":    {[]step{timeout(false), timeout(true), timeout(false)}, false},
+		"one wasted turn":          {[]step{turns(1, TimedOut)}, false},
+		"two wasted turns":         {[]step{turns(1, TimedOut), turns(1, TimedOut)}, true},
+		"two, far apart":           {[]step{turns(1, TimedOut), rest, turns(1, TimedOut)}, false},
+		"a standing queue":         {[]step{stay, turns(20, Completed), turns(4, TimedOut)}, false},
+		"its credit is spent":      {[]step{stay, turns(20, Completed), turns(7, TimedOut)}, true},
+		"the queue was empty":      {[]step{timeout(false), turns(20, Completed), turns(2, TimedOut)}, true},
+		"callers cancel":           {[]step{turns(9, CanceledByCaller)}, false},
+		"waiters are canceled too": {[]step{timeout(true), turns(2, CanceledByCaller)}, true},
+		"holders are canceled":     {[]step{canceled}, true},
+		"that proves routine":      {[]step{canceled, outlive, canceled}, false},
+		"then deadlines pass":      {[]step{canceled, outlive, turns(2, TimedOut)}, true},
+		"then a waiter times out":  {[]step{canceled, outlive, timeout(true), canceled}, true},
+		"then it is forgotten":     {[]step{canceled, outlive, rest, canceled}, true},
+		"one patient caller":       {[]step{timeout(true), canceled, outlive, canceled}, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			qs := new(Queues[*int])
+			for _, step := range c.steps {
+				step(qs)
+			}
+			w := joinRequest(qs, "orders", cancelable)
+			time.Sleep(800 * time.Millisecond)
+			if got := w.Queue.atRisk(w); got != c.starts {
+				t.Errorf("%s: got at risk %t, want %t", name, got, c.starts)
+			}
+		})
+	}
 }
 
 func TestOnlyAWaiterAtRiskYields(t *testing.T) {
@@ -42,7 +103,7 @@ func TestOnlyAWaiterAtRiskYields(t *testing.T) {
 		"the next is old too": {cancelable, Request[*int]{EarlierWait: 600 * ms}, 0, 600 * ms, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			qs := afterTimeout()
+			qs := afterWastedTurns()
 			time.Sleep(c.joinsAfter)
 			head := joinRequest(qs, "orders", c.head)
 			time.Sleep(c.age)
@@ -56,7 +117,7 @@ func TestOnlyAWaiterAtRiskYields(t *testing.T) {
 
 func TestAWaiterThatYieldsReturnsToItsPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		qs := afterTimeout()
+		qs := afterWastedTurns()
 		waiters := []*Waiter[*int]{joinRequest(qs, "orders", cancelable), joinRequest(qs, "orders", cancelable)}
 		q := waiters[0].Queue
 		for range 2 {
@@ -77,7 +138,7 @@ func TestAWaiterThatYieldsReturnsToItsPosition(t *testing.T) {
 
 func TestTheNewestAreAdmittedBeforeAWaiterAtRisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		qs := afterTimeout()
+		qs := afterWastedTurns()
 		head, old := joinRequest(qs, "orders", cancelable), joinRequest(qs, "orders", cancelable)
 		time.Sleep(600 * time.Millisecond)
 		newest, room := joinRequest(qs, "orders", cancelable), 1
@@ -94,7 +155,7 @@ func TestOverloadsAreForgotten(t *testing.T) {
 		for i := range 10000 {
 			w := joinRequest(qs, fmt.Sprint(i), cancelable)
 			time.Sleep(time.Second)
-			qs.RecordTimeout(w)
+			qs.RecordTimeout(w, false)
 			qs.Leave(w)
 		}
 		if got := len(qs.overloads.byName); got > 2*overloadMemory {

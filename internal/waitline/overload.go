@@ -8,31 +8,107 @@ import (
 // An overload is what a queue has learned from the requests that timed out in it. The zero
 // value puts no waiter at risk.
 //
-// Passing over a waiter usually makes it time out, so such a timeout does not show that the
-// overload continues. A pool of workers that could all be served in order would otherwise
-// never recover from one stall. The rule in order.go therefore covers only the waiters that
-// join before a certain time. If a later one times out too, the rule applies again, for as
-// long as the overload has already lasted.
+// Passing over a waiter usually makes it time out, which is worthwhile only if its turn would
+// have been wasted. The rule in order.go therefore starts when turns in the order of arrival
+// keep being wasted. The timeouts that it causes do not show that the overload continues, so
+// it covers only the waiters that join before a certain time. If the turns of later ones are
+// wasted too, it applies again, for as long as the overload has already lasted.
 type overload struct {
-	timeout time.Duration // the age at which requests are expected to end
-	since   time.Time     // when the first request that timed out began
-	until   time.Time     // waiters that join later are not covered
+	timeout       time.Duration // the age at which requests are expected to end
+	learned       time.Time     // when timeout was last set
+	credit        int           // see wasteCost
+	cancellations verdict
+	since         time.Time // when the request began that first started the rule
+	until         time.Time // waiters that join later are not covered
+}
+
+// A Turn is the state of a request at the end of its hold.
+type Turn uint8
+
+const (
+	Completed        Turn = iota // its context is not done
+	TimedOut                     // it certainly ended before its work did
+	Canceled                     // it may have timed out, or the caller may have finished
+	CanceledByCaller             // it probably did not time out
+)
+
+// A verdict is what a queue believes about contexts that are canceled during a hold. A request
+// that times out looks the same as a caller that cancels its context before it unlocks. The
+// difference shows once it is passed over: only the former is canceled while it waits.
+type verdict uint8
+
+const (
+	undecided   verdict = iota
+	areTimeouts         // the oldest waiter was canceled
+	areRoutine          // waiters have outlived the age at which holders were canceled
+)
+
+// A completed turn earns one credit, and a wasted one costs several. The rule starts when the
+// credit falls to its minimum, so more than one turn in five must be wasted. The timeouts of a
+// pool of workers come in bursts, and its standing queue has saved enough for two rounds of
+// them. A queue that becomes empty loses its savings, so a sudden overload is noticed early.
+const (
+	wasteCost       = 4
+	minCredit       = -2 * wasteCost
+	creditPerWaiter = 2 * wasteCost // the upper limit
+)
+
+func (o *overload) isWasted(turn Turn) bool {
+	switch turn {
+	case Canceled:
+		return o.cancellations != areRoutine
+	case CanceledByCaller:
+		return o.cancellations == areTimeouts
+	}
+	return turn == TimedOut
+}
+
+// expect makes the queue expect requests to end at the given age.
+func (o *overload) expect(age time.Duration) { o.timeout, o.learned = age, time.Now() }
+
+// isOutlived reports whether a request of that age is more patient than expected. It allows
+// for jitter.
+func (o *overload) isOutlived(age time.Duration) bool { return age >= o.timeout+o.timeout/8 }
+
+// checkExpectation learns from the turn of a covered waiter. That waiter may be old only
+// because it was passed over. If each cancellation raised the expected age, callers that cancel
+// their own contexts would be delayed further and further, up to their real deadline.
+func (o *overload) checkExpectation(turn Turn, age time.Duration) {
+	switch {
+	case turn == Completed || !o.isOutlived(age):
+	case turn == TimedOut:
+		o.expect(age)
+	case o.cancellations == areTimeouts:
+		o.cancellations = undecided // it may be one patient caller among many requests
+		o.expect(age)
+	case o.cancellations == undecided:
+		*o = overload{cancellations: areRoutine} // ends the rule
+		o.expect(age)
+	}
 }
 
 // overloadMemory limits how long the rule applies at a time, and how long an overload is
 // remembered after that. It is a multiple of the timeout.
 const overloadMemory = 16
 
-func (o overload) isForgotten(now time.Time) bool {
-	return now.Sub(o.until) > overloadMemory*o.timeout
+func (o *overload) memory() time.Duration { return overloadMemory * o.timeout }
+
+func (o *overload) isForgotten(now time.Time) bool {
+	return now.Sub(o.until) > o.memory() && now.Sub(o.learned) > o.memory()
+}
+
+func (o *overload) forgetIfOld() {
+	if o.isForgotten(time.Now()) {
+		*o = overload{credit: max(o.credit, 0)}
+	}
 }
 
 // renew covers all present waiters, and those that join in the next period.
 func (o *overload) renew(now time.Time) {
-	if o.isForgotten(now) {
+	if now.Sub(o.until) > o.memory() {
 		o.since = now.Add(-o.timeout)
 	}
-	o.until = now.Add(min(now.Sub(o.since), overloadMemory*o.timeout))
+	o.until = now.Add(min(now.Sub(o.since), o.memory()))
 }
 
 // An overloadStore keeps the overloads of queues that have become empty, which happens often
@@ -51,6 +127,7 @@ func (s *overloadStore) put(name Name, o overload) {
 	if s.byName == nil {
 		s.byName = map[Name]overload{}
 	}
+	o.credit = min(o.credit, 0)
 	s.byName[name] = o
 }
 

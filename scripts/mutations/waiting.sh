@@ -94,18 +94,22 @@ mutate "a follower's retry policy skips a pause at its promotion" TestImpatientC
 mutate "a multi lock continues after a follower's retry policy stops" TestQueuedCallsRunTheirRetryPoliciesWithoutRequests \
 	multilock/wait.go " && !errors.Is(err, locking.ErrUnavailable):" ":"
 
-mutate "overload: a timeout in the queue is not recorded" TestAnOverloadedLockCompletesAsManyRequestsAsPolling \
-	internal/engine/wait_local.go "w.requestTimedOut() {" "false {"
+mutate "overload: a canceled attempt is not recorded" TestWastedTurnsAreRecognized \
+	internal/engine/wait_local.go "w.cutShort = true" ""
 mutate "overload: interrupted work is not recorded" TestAnOverloadedLockCompletesAsManyRequestsAsPolling \
 	internal/engine/wait_local.go "w.watchWork(h)" "_ = h"
-mutate "overload: an expired wait changes the order" TestCallersStayInOrderUnlessRequestsTimeOut \
-	internal/engine/wait_local.go "w.requestTimedOut() {" "true {"
+mutate "overload: a member's turn is not recorded" TestAnOverloadedLockCompletesAsManyRequestsAsPolling \
+	internal/holding/lifecycle.go "earlier(h, cause)" ""
+mutate "overload: completed turns earn no credit" TestAWorkerPoolHasAsFewTimeouts \
+	internal/waitline/order.go "o.credit++" ""
+mutate "overload: routine cancellations count as timeouts" TestOnlyWastedTurnsStartTheRule \
+	internal/waitline/overload.go "o.cancellations != areRoutine" "true"
 mutate "overload: a context that limits only the wait changes the order" TestCallersStayInOrderUnlessRequestsTimeOut \
-	internal/engine/wait_order.go "work > max(held/2, minWork)" "work > 0"
+	internal/engine/wait_order.go "worked <= minWork" "false"
 mutate "overload: a patient caller stays at risk" TestPatientCallersAreServedWhileRequestsTimeOut \
-	internal/waitline/order.go " && age < timeout+timeout/8" ""
-mutate "overload: the timeouts that the rule causes prolong it" TestAWorkerPoolRecoversFromTimeouts \
-	internal/waitline/order.go "w.age(); !q.covers(w) {" "w.age(); true {"
+	internal/waitline/order.go " && !q.overload.isOutlived(age)" ""
+mutate "overload: a timeout in the queue starts the rule" TestAWorkerPoolRecoversFromTimeouts \
+	internal/waitline/order.go "q.overload.expect(w.age())" "q.overload.expect(w.age()); q.overload.renew(time.Now())"
 mutate "a multi lock restarts its retry policy as the head" TestAMultiLockContinuesItsRetryPolicyAsTheHead \
 	internal/engine/wait_follower.go "*w.followerRetry, nil" "*w.followerRetry, w.a.batch"
 

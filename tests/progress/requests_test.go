@@ -102,6 +102,28 @@ func TestAnOverloadedLockCompletesAsManyRequestsAsPolling(t *testing.T) {
 	}
 }
 
+// In these services, a wasted turn is hard to recognize. In the order of arrival, they complete
+// hardly any request.
+func TestWastedTurnsAreRecognized(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*scenario){
+		"every attempt is canceled": func(s *scenario) { s.clients, s.load, s.roundTrip = 1, 20, 20*time.Millisecond },
+		"callers also cancel":       func(s *scenario) { s.cancelAt = beforeUnlock },
+		"quorum":                    func(s *scenario) { s.kind = groupKinds[4] },
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			s := service(kinds[0], 5, true)
+			s.turns = 60
+			change(&s)
+			r := playCalls(t, s, 1, s.drawRequests())
+			got := r.completed(r.measured[0])
+			if t.Logf("%d completed", got); got < s.turns*2/3 {
+				t.Errorf("got %d completed requests, want two thirds of %d", got, s.turns)
+			}
+		})
+	}
+}
+
 // Some patient callers share their clients with the requests, and some have their own.
 func TestPatientCallersAreServedWhileRequestsTimeOut(t *testing.T) {
 	t.Parallel()
