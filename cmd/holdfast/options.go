@@ -73,6 +73,8 @@ type redisConn struct {
 	reader *inspect.Reader
 
 	usesEnvPassword, needsProbe bool // see connection.Server
+
+	activity connection.Activity // of rdb; only run records it
 }
 
 // withConnection connects and calls fn with a context that --timeout bounds. If fn fails

@@ -45,6 +45,9 @@ type runner struct {
 	conns   []*redisConn       // one, or one for each server of the quorum
 	clients []*holdfast.Client // one for each of conns
 	server  *redisConn         // the first of conns to respond
+
+	activity  connection.Activity // of all servers, including their probes
+	probeTime time.Duration       // of the slowest server that responded
 }
 
 func runCommand(o *options) *cobra.Command {
@@ -226,7 +229,33 @@ func (r *runner) acquire(ctx context.Context, names []string, program string) (h
 	if err != nil {
 		return nil, err
 	}
-	return lock.Lock(ctx, r.acquireOptions(wait)...)
+	return r.acquireWithin(ctx, wait, lock.Lock)
+}
+
+// acquireWithin calls acquire with wait, which is what is left of --wait.
+//
+// The library's wait also limits round trips. If it may be too short for a handshake and
+// an acquire, a single attempt comes first, which continues while Redis replies. Other
+// runs omit that attempt, because it overtakes waiters.
+func (r *runner) acquireWithin(
+	ctx context.Context, wait time.Duration, acquire func(context.Context, ...holdfast.AcquireOption) (holdfast.Hold, error),
+) (holdfast.Hold, error) {
+	if r.wait <= 0 || wait > 3*r.probeTime {
+		return acquire(ctx, r.acquireOptions(wait)...)
+	}
+	deadline := time.Now().Add(wait)
+	attempt, cancel := r.attemptContext(ctx, wait)
+	defer cancel()
+	hold, first := acquire(attempt, r.acquireOptions(0)...)
+	busy := errors.Is(first, holdfast.ErrNotAcquired)
+	if wait = time.Until(deadline); wait <= 0 || !busy && !errors.Is(first, holdfast.ErrUnavailable) {
+		return hold, first
+	}
+	hold, err := acquire(ctx, r.acquireOptions(wait)...)
+	if busy && errors.Is(err, holdfast.ErrUnavailable) { // wait may be less than a round trip
+		return nil, first
+	}
+	return hold, err
 }
 
 // acquireOptions returns the options for an acquisition. wait is what is left of --wait.

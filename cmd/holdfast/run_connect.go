@@ -69,19 +69,20 @@ func readServerList(name string) (all []string, err error) {
 }
 
 const (
-	// minAttemptTime lets a run with a very short --wait connect to a healthy server.
-	minAttemptTime = 500 * time.Millisecond
-	// minorityTimeout is how long connecting and closing wait for the other servers of a
-	// quorum once a majority has finished.
+	// minReplyTime is how long a server may take to reply, however short --wait is.
+	minReplyTime = 500 * time.Millisecond
+	// minorityTimeout is how long connecting waits for the other servers of a quorum
+	// once a majority has finished.
 	minorityTimeout = 250 * time.Millisecond
 )
 
-// attemptContext limits a step before the acquire to wait, which is what is left of --wait.
+// attemptContext limits a step to wait, which is what is left of --wait. The step may
+// take longer while Redis keeps replying.
 func (r *runner) attemptContext(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	if r.wait <= 0 {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, max(wait, minAttemptTime))
+	return r.activity.WithTimeout(ctx, wait, max(minReplyTime, r.probeTime))
 }
 
 // awaitRedis repeats start while Redis is temporarily unavailable, and returns what is
@@ -120,6 +121,12 @@ func (r *runner) awaitRedis(ctx context.Context, start func(context.Context) err
 func (r *runner) connectAll(ctx context.Context, urls []string) []error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	began := time.Now()
+	deadline, limited := ctx.Deadline()
+	if !limited { // the first attempt has no fixed deadline
+		deadline, limited = began.Add(max(r.wait, minReplyTime)), r.wait > 0
+	}
+	unusedPassword := slices.ContainsFunc(urls, func(url string) bool { return connection.WithEnvPassword(url) != url })
 	r.conns = make([]*redisConn, len(urls))
 	errs, done := make([]error, len(urls)), make(chan int)
 	for i, url := range urls {
@@ -135,14 +142,18 @@ func (r *runner) connectAll(ctx context.Context, urls []string) []error {
 			r.conns[i] = &redisConn{options: r.options}
 		} else {
 			connected++
-			r.server = cmp.Or(r.server, r.conns[i])
+			r.server, r.probeTime = cmp.Or(r.server, r.conns[i]), time.Since(began)
+			unusedPassword = unusedPassword && !r.conns[i].usesEnvPassword
 			if r.conns[i].needsProbe { // the others are probably unusable without theirs
 				timeout = connection.Timeout
 			}
 		}
 		if !decided && (connected == r.majority() || r.preventsQuorum(failed)) {
 			decided = true
-			if deadline, ok := ctx.Deadline(); ok {
+			if unusedPassword && connected == r.majority() { // the others may ask for it
+				timeout = connection.Timeout
+			}
+			if limited {
 				timeout = min(timeout, time.Until(deadline)/2) // leaves time for the lock
 			}
 			defer time.AfterFunc(timeout, cancel).Stop()
@@ -164,8 +175,7 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 			return ctx.Err()
 		case r.quorum == "" || cli.IsUsageError(err):
 			return err
-		case errors.Is(err, context.Canceled):
-			down++
+		case errors.Is(err, context.Canceled): // the others decided the outcome
 		case connection.IsTemporary(err):
 			down, outage = down+1, err
 		default:
@@ -181,6 +191,8 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 			}
 			conn.rdb, _ = connection.Dial(url, r.Cluster) // serverURLs has validated it
 		}
+		conn.activity.Watch(conn.rdb)
+		r.activity.Watch(conn.rdb)
 		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo(lockstatus.RunClientPrefix+program))...)
 		if err != nil {
 			return cli.UsageError(err)
@@ -195,7 +207,7 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 		cause = refusal
 	}
 	return cli.Exit(cli.ExitUnavailable,
-		fmt.Errorf("no quorum: only %d of %d servers are reachable: %w", len(urls)-down-refusing, len(urls), cause))
+		fmt.Errorf("no quorum: %d of %d servers are unavailable: %w", down+refusing, len(urls), cause))
 }
 
 func (r *runner) majority() int { return len(r.conns)/2 + 1 }
@@ -203,9 +215,9 @@ func (r *runner) majority() int { return len(r.conns)/2 + 1 }
 // preventsQuorum reports whether no majority remains without n of the servers.
 func (r *runner) preventsQuorum(n int) bool { return len(r.conns)-n < r.majority() }
 
-// closeClients closes the clients concurrently. Each waits for its unconfirmed releases,
-// but the lock is free once a majority has finished. A server that did not respond at the
-// start does not count, because the next holder may be unable to use it.
+// closeClients closes the clients concurrently. Each waits for its unconfirmed releases.
+// A server that has never replied is not awaited: it has completed no handshake, so it
+// has received no acquire.
 func (r *runner) closeClients() {
 	defer func() { r.clients, r.conns, r.server = nil, nil, nil }()
 	done := make(chan *redisConn, len(r.conns))
@@ -222,22 +234,9 @@ func (r *runner) closeClients() {
 			done <- conn
 		}()
 	}
-	var timeout <-chan time.Time
-	closed := 0
-	for range r.conns {
-		select {
-		case conn := <-done:
-			if !conn.responded() {
-				continue
-			}
-			if closed++; closed == r.majority() {
-				timeout = time.After(minorityTimeout)
-			}
-		case <-timeout:
-			return
-		}
+	open := slices.Clone(r.conns)
+	for slices.ContainsFunc(open, func(conn *redisConn) bool { return conn.activity.Replied() }) {
+		i := slices.Index(open, <-done)
+		open = slices.Delete(open, i, i+1)
 	}
 }
-
-// responded reports whether connectAll reached the server.
-func (conn *redisConn) responded() bool { return conn.reader != nil }

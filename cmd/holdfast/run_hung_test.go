@@ -29,7 +29,7 @@ func startHanging(t *testing.T, prefix string) string {
 }
 
 // The inner run checks for nesting. A run that waited for the hung server's client to
-// close would log its unconfirmed operations.
+// close would log its unconfirmed operations. It must wait only if it has sent an acquire.
 func TestRunDoesNotWaitForAHungMinority(t *testing.T) {
 	t.Parallel()
 	for name, prefix := range map[string]string{"from the start": "", "nesting check": "HEXISTS", "scripts": "EVAL"} {
@@ -39,7 +39,7 @@ func TestRunDoesNotWaitForAHungMinority(t *testing.T) {
 			file := quorumFile(t, startHanging(t, prefix)+"\n"+s.Addr()+"\n"+redistest.Start(t).Addr())
 			p := startShell(t, s, "$RUN a --quorum $QUORUM -- $RUN b --quorum $QUORUM -- true", "QUORUM="+file)
 			want(t, "run", p.Status(redistest.HangTimeout), cli.ExitOK, p.Stderr.String())
-			if got := p.Stderr.String(); strings.Contains(got, "unconfirmed") {
+			if got := p.Stderr.String(); prefix != "EVAL" && strings.Contains(got, "unconfirmed") {
 				t.Errorf("got %q, want no wait for unconfirmed operations", got)
 			}
 		})
@@ -98,6 +98,12 @@ func TestWaitLimitsTheReadsBeforeTheAcquire(t *testing.T) {
 			want(t, "run", p.Status(redistest.HangTimeout), cli.ExitUnavailable, p.Stderr.String(), "no reply")
 		})
 	}
+}
+
+func TestASingleAttemptWithoutAReplyIsUnavailable(t *testing.T) {
+	t.Parallel()
+	status, _, stderr := runCLI(t, startHanging(t, "EVAL"), "run", "a", "--kind", "fair", "--wait", "1ms", "--", "true")
+	want(t, "run", status, cli.ExitUnavailable, stderr)
 }
 
 func TestConnectingCountsTowardsTheWait(t *testing.T) {

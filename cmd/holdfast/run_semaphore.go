@@ -52,7 +52,9 @@ func (r *runner) acquirePermit(ctx context.Context, name string, wait time.Durat
 		if err != nil {
 			return nil, err
 		}
-		hold, err := semaphore.Acquire(ctx, 1, r.acquireOptions(max(time.Until(deadline), 0))...)
+		hold, err := r.acquireWithin(ctx, time.Until(deadline), func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return semaphore.Acquire(ctx, 1, opts...)
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -35,4 +35,6 @@ mutate "errors: Close turns a renewed lease into a fixed one" TestMembersThatExp
 mutate "errors: run probes a hung minority until the timeout" TestConnectingCancelsTheProbeOfAHungMinority \
 	cmd/holdfast/run_connect.go "time.AfterFunc(timeout, cancel)" "time.AfterFunc(time.Hour, cancel)"
 mutate "errors: run waits for a hung minority at exit" TestRunDoesNotWaitForAHungMinority \
-	cmd/holdfast/run_connect.go "time.After(minorityTimeout)" "nil"
+	cmd/holdfast/run_connect.go "conn.activity.Replied()" "true"
+mutate "errors: run leaves its lock on a slow minority" TestRunReleasesTheLockOnASlowMinority \
+	cmd/holdfast/run_connect.go "conn.activity.Replied()" "false"

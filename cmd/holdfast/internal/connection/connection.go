@@ -56,6 +56,9 @@ func probeServer(ctx context.Context, url string, cluster bool) (*Server, error)
 		return nil, err
 	}
 	defer rdb.Close()
+	if activity, ok := ctx.Value(activityKey{}).(*Activity); ok {
+		activity.Watch(rdb)
+	}
 	if s.Cluster {
 		err = rdb.Ping(ctx).Err()
 	} else {
