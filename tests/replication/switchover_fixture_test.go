@@ -45,8 +45,15 @@ return all`
 // lost.
 func (s *switchover) promote() {
 	s.Helper()
-	makeReadOnly(s.Env, s.successor)
-	s.ExecOn(s.successor, "REPLICAOF", "NO", "ONE")
+	// Without a transaction, the server's PSYNC to itself could arrive after the promotion.
+	// As the first replica's, it would erase the previous replication ID.
+	host, port, _ := net.SplitHostPort(s.successor.Addr())
+	tx := s.Dial(s.successor.Addr()).TxPipeline()
+	tx.Do(s.Ctx(), "REPLICAOF", host, port)
+	tx.Do(s.Ctx(), "REPLICAOF", "NO", "ONE")
+	if _, err := tx.Exec(s.Ctx()); err != nil {
+		s.Fatal(err)
+	}
 	s.copyData()
 }
 
