@@ -82,6 +82,7 @@ func (a *acquisition) awaitNext(m *member) (backedOff bool, err error) {
 		_, err = a.await(a.Wait, m, options)
 		return false, err
 	}
+	options.KeepsOthers = true
 	patienceBefore := a.patience
 	group.Supervise(a.Wait, func(ctx context.Context) { _, err = a.await(ctx, m, options) }, func(ctx context.Context) bool {
 		// The jitter keeps two calls that block each other from backing off together.

@@ -159,7 +159,7 @@ func (a *acquisition) waitAsSingleLock(ctx context.Context, m *member, options e
 		}
 		return waited, err
 	}
-	m.quorum.Reserve = options.Reserve
+	m.quorum.Reserve, m.quorum.KeepsOthers = options.Reserve, options.KeepsOthers
 	m.won, err = m.quorum.Run(ctx, a.multi.Name())
 	if waited, _ = m.quorum.LastOutcome(); !errors.Is(err, locking.ErrNotAcquired) {
 		err = m.quorumError(err)

@@ -351,7 +351,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 			w.leave(nil) // a fair waiter rolls back only when it leaves
 			w = a.newWaiter()
 		}
-		if !retry.WaitToRetryShared(a.waitCtx, err, w.shared) {
+		if !retry.WaitToRetryShared(a.waitCtx, err, a.sharedOr(w.shared)) {
 			return nil, waitError()
 		}
 		if errors.Is(err, ErrReplyAfterExpiry) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -37,6 +38,8 @@ type WaitOptions struct {
 	// AmongSingles makes the claim compete on equal terms with the lock's own callers; see
 	// queueName and untilLate.
 	AmongSingles bool
+	// KeepsOthers means that the call holds other members, for which callers may be waiting.
+	KeepsOthers bool
 	// Seniority is added to the age of the claim's place in the advisory queue.
 	Seniority time.Duration
 }
@@ -119,6 +122,14 @@ func (a *acquisition) attemptBatch(w request) (*holding.Hold, error) {
 func (a *acquisition) endsWait(err error) bool {
 	failFast := a.waitOptions.FailFast || a.batch != nil
 	return failFast && (a.waitCtx.Err() == nil || errors.As(err, new(BlockedError)))
+}
+
+// sharedOr returns the call's [backend.SharedFunc], given that of its waiter.
+func (a *acquisition) sharedOr(shared backend.SharedFunc) backend.SharedFunc {
+	if a.waitOptions.KeepsOthers {
+		return backend.AlwaysShared
+	}
+	return shared
 }
 
 // Reenters reports whether the caller's context carries an owner of the lock.

@@ -55,7 +55,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (h *holding.Hold, waited bool
 			waited, _ = retry.LastOutcome()
 			return h, waited, nil
 		case backend.CanRetry(err) && !a.endsWait(err):
-			keepWaiting = retry.WaitToRetry(a.waitCtx, err)
+			keepWaiting = retry.WaitToRetryShared(a.waitCtx, err, a.sharedOr(nil))
 		case err != nil:
 			return nil, false, err
 		default:

@@ -52,6 +52,8 @@ type Acquisition struct {
 	Members  []*Member
 	Lease    time.Duration // the shortest of the members' leases
 	Span     tracing.Acquire
+	// KeepsOthers is as in [engine.WaitOptions].
+	KeepsOthers bool
 	// Reserve is how long the call needs to finish after a round has succeeded.
 	Reserve   time.Duration
 	EndClaims func() // called when the claims are no longer in use

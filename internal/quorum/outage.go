@@ -74,6 +74,9 @@ func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
 
 // shared is the call's [backend.SharedFunc].
 func (a *Acquisition) shared() <-chan struct{} {
+	if a.KeepsOthers {
+		return backend.AlwaysShared()
+	}
 	if a.outage == nil {
 		return nil
 	}

@@ -47,3 +47,5 @@ mutate "policies: an expired short wait is a cancellation" TestAShortWaitThatExp
 # The cause of a refusal.
 mutate "policies: a follower's refusal has no cause" TestARefusalNamesASemaphoreThatIsTooSmallOrUnset \
 	internal/engine/wait_local.go "w.a.busyReason.Store(uint32(refusal.Reason))" ""
+mutate "a multi lock keeps its members for a long pause" TestALongPauseOfAMultiLock multilock/collect.go \
+	"options.KeepsOthers = true" ""

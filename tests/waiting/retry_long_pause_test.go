@@ -80,6 +80,38 @@ func TestALongPauseDoesNotBlockOtherClients(t *testing.T) {
 	})
 }
 
+// The multi lock collects its members. It keeps "a" for as long as "orders" changes hands.
+func TestALongPauseOfAMultiLockDoesNotBlockItsMembers(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		p, other := newProcess(z, 0, withLongPauses), newProcess(z, 0).clients[0]
+		c, a, orders := p.clients[0], other.RLock("a"), other.RLock("orders")
+		first := z.MustLock(a)
+		patient := z.StartAcquire(func(ctx context.Context, _ ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return nil, c.MultiLock(c.RLock("a"), c.RLock("orders")).Do(ctx, func(context.Context) error { return nil })
+		})
+		time.Sleep(time.Second)
+		second := z.MustLock(orders)
+		z.MustUnlock(first)
+		time.Sleep(100 * time.Millisecond)
+		if !z.Exists("a") {
+			z.Fatal(`got "a" free, want the multi lock to keep it`)
+		}
+		p.down.Store(1)
+		z.MustUnlock(second)
+		time.Sleep(10 * time.Millisecond)
+		p.down.Store(0)
+		bystander := z.StartAcquire(a.Lock, holdfast.WithWait(3*time.Second))
+		for range 30 {
+			_ = orders.Do(z.Ctx(), func(context.Context) error {
+				time.Sleep(100 * time.Millisecond)
+				return nil
+			}, holdfast.WithWait(0)) // fails only during the multi lock's turn
+		}
+		z.AwaitAndUnlock(time.Second, bystander)
+		wantSuccess(z, patient)
+	})
+}
+
 func TestALongPauseOfAReentryDoesNotBlockItsOwner(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		p := newProcess(z, 0, withLongPauses)
