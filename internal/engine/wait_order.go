@@ -52,43 +52,57 @@ func (w *localWaiter) watchWork(h *holding.Hold) {
 	if done == nil {
 		return
 	}
-	deadline, limited := w.a.ctx.Deadline()
-	waited, acquired := queues.Waited(entry), time.Now()
+	waited, acquired, allowed := queues.Waited(entry), time.Now(), never
+	if deadline, limited := w.a.ctx.Deadline(); limited {
+		allowed = deadline.Sub(acquired)
+	}
 	var endedAfter atomic.Int64 // 0 until the end of ctx has been noticed
 	stop := context.AfterFunc(w.a.ctx, func() { endedAfter.Store(int64(max(time.Since(acquired), 1))) })
 	h.Watch(func(used bool) {
 		stop()
+		t := turnTimes{waited: waited, held: time.Since(acquired), allowed: allowed}
+		t.worked = cmp.Or(time.Duration(endedAfter.Load()), t.held)
 		select {
 		case <-done:
+			t.ended = true
 		default:
-			if used {
-				queues.RecordTurn(entry, waitline.Completed, 0)
-			}
-			return
 		}
-		held, left := time.Since(acquired), never
-		worked := cmp.Or(time.Duration(endedAfter.Load()), held)
-		if limited {
-			left = deadline.Sub(acquired) - worked
-		}
-		if worked < waited { // otherwise no order would have given it much more time
-			queues.RecordTurn(entry, classifyTurn(waited, worked, left), held-worked)
+		if used || t.ended {
+			turn, ago := t.classify()
+			queues.RecordTurn(entry, turn, ago)
 		}
 	})
 }
 
-// classifyTurn returns why a context has ended during its hold. left is the time that then
-// remained until its deadline.
-func classifyTurn(waited, worked, left time.Duration) waitline.Turn {
+// turnTimes describe a hold that has ended. All but waited count from its acquisition.
+type turnTimes struct {
+	waited  time.Duration
+	held    time.Duration
+	allowed time.Duration // until the context's deadline
+	worked  time.Duration // until the end of the context or the hold, whichever came first
+	ended   bool          // the context is done
+}
+
+// classify returns how the request fared, and how long before the hold it ended.
+func (t turnTimes) classify() (turn waitline.Turn, ago time.Duration) {
+	left, ago := t.allowed-t.worked, t.held-t.worked
 	switch {
+	case t.worked >= t.waited: // no order would have given it much more time
+		return waitline.Completed, 0
+	case (t.allowed - t.held).Abs() < t.waited/64:
+		// The work has probably stopped for the deadline, through a parent of the context or a
+		// child with a small margin.
+		return waitline.TimedOut, 0
+	case !t.ended:
+		return waitline.Completed, 0
 	case left <= 0:
-		return waitline.TimedOut
-	case worked <= minWork: // the context limits only the wait
-		return waitline.CanceledByCaller
-	case left < waited: // passing over such callers on suspicion could make them time out
-		return waitline.CanceledByCaller
+		return waitline.TimedOut, ago
+	case t.worked <= minWork: // the context limits only the wait
+		return waitline.CanceledByCaller, ago
+	case left < 8*t.waited: // passing over such callers on suspicion could make them time out
+		return waitline.CanceledByCaller, ago
 	}
-	return waitline.Canceled
+	return waitline.Canceled, ago
 }
 
 // yield makes the head a Follower again if a newer waiter should make the attempt that is

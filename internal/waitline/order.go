@@ -48,6 +48,9 @@ func (qs *Queues[H]) RecordTimeout(w *Waiter[H], canceled bool) {
 	}
 	q.overload.forgetIfOld()
 	q.overload.expect(w.age())
+	if !q.covers(w) {
+		q.overload.spend(1)
+	}
 	if canceled {
 		q.overload.cancellations = areTimeouts
 	}
@@ -71,7 +74,7 @@ func (qs *Queues[H]) RecordTurn(w *Waiter[H], turn Turn, ago time.Duration) {
 		o.checkExpectation(turn, age)
 	case o.isWasted(turn):
 		o.expect(age)
-		o.credit = max(o.credit-wasteCost, minCredit)
+		o.spend(wasteCost)
 		if o.credit == minCredit {
 			o.renew(time.Now())
 			q.firstUncovered = nil

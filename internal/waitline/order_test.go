@@ -59,6 +59,7 @@ func TestOnlyWastedTurnsStartTheRule(t *testing.T) {
 	}{
 		"timeouts in the queue":    {[]step{timeout(false), timeout(true), timeout(false)}, false},
 		"one wasted turn":          {[]step{turns(1, TimedOut)}, false},
+		"one after many timeouts":  {append(slices.Repeat([]step{timeout(false)}, 4), turns(1, TimedOut)), true},
 		"two wasted turns":         {[]step{turns(1, TimedOut), turns(1, TimedOut)}, true},
 		"two, far apart":           {[]step{turns(1, TimedOut), rest, turns(1, TimedOut)}, false},
 		"a standing queue":         {[]step{stay, turns(20, Completed), turns(4, TimedOut)}, false},
@@ -70,6 +71,7 @@ func TestOnlyWastedTurnsStartTheRule(t *testing.T) {
 		"that proves routine":      {[]step{canceled, outlive, canceled}, false},
 		"then deadlines pass":      {[]step{canceled, outlive, turns(2, TimedOut)}, true},
 		"then a waiter times out":  {[]step{canceled, outlive, timeout(true), canceled}, true},
+		"a queue remembers that":   {[]step{stay, canceled, outlive, rest, canceled}, false},
 		"then it is forgotten":     {[]step{canceled, outlive, rest, canceled}, true},
 		"one patient caller":       {[]step{timeout(true), canceled, outlive, canceled}, true},
 	} {

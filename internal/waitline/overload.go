@@ -26,8 +26,8 @@ type overload struct {
 type Turn uint8
 
 const (
-	Completed        Turn = iota // its context is not done
-	TimedOut                     // it certainly ended before its work did
+	Completed        Turn = iota // the wait did not cut its work short
+	TimedOut                     // it ran out of time
 	Canceled                     // it may have timed out, or the caller may have finished
 	CanceledByCaller             // it probably did not time out
 )
@@ -43,15 +43,17 @@ const (
 	areRoutine          // waiters have outlived the age at which holders were canceled
 )
 
-// A completed turn earns one credit, and a wasted one costs several. The rule starts when the
-// credit falls to its minimum, so more than one turn in five must be wasted. The timeouts of a
-// pool of workers come in bursts, and its standing queue has saved enough for two rounds of
+// A completed turn earns one credit, a timeout in the queue costs one, and a wasted turn costs
+// several. The rule starts when a wasted turn leaves the credit at its minimum. The timeouts of
+// a pool of workers come in bursts, and its standing queue has saved enough for two rounds of
 // them. A queue that becomes empty loses its savings, so a sudden overload is noticed early.
 const (
 	wasteCost       = 4
 	minCredit       = -2 * wasteCost
 	creditPerWaiter = 2 * wasteCost // the upper limit
 )
+
+func (o *overload) spend(credit int) { o.credit = max(o.credit-credit, minCredit) }
 
 func (o *overload) isWasted(turn Turn) bool {
 	switch turn {
@@ -97,9 +99,15 @@ func (o *overload) isForgotten(now time.Time) bool {
 	return now.Sub(o.until) > o.memory() && now.Sub(o.learned) > o.memory()
 }
 
+// forgetIfOld drops old evidence of an overload. Evidence against one lasts as long as the
+// queue, because testing cancellations again would use up the credit.
 func (o *overload) forgetIfOld() {
-	if o.isForgotten(time.Now()) {
-		*o = overload{credit: max(o.credit, 0)}
+	if !o.isForgotten(time.Now()) {
+		return
+	}
+	o.credit = max(o.credit, 0)
+	if o.cancellations == areTimeouts {
+		o.cancellations = undecided
 	}
 }
 

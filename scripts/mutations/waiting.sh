@@ -100,12 +100,14 @@ mutate "overload: interrupted work is not recorded" TestAnOverloadedLockComplete
 	internal/engine/wait_local.go "w.watchWork(h)" "_ = h"
 mutate "overload: a member's turn is not recorded" TestAnOverloadedLockCompletesAsManyRequestsAsPolling \
 	internal/holding/lifecycle.go "earlier(h, cause)" ""
+mutate "overload: a hold that ends at the deadline counts as completed" TestWastedTurnsAreRecognized \
+	internal/engine/wait_order.go "t.waited/64" "0"
 mutate "overload: completed turns earn no credit" TestAWorkerPoolHasAsFewTimeouts \
 	internal/waitline/order.go "o.credit++" ""
 mutate "overload: routine cancellations count as timeouts" TestOnlyWastedTurnsStartTheRule \
 	internal/waitline/overload.go "o.cancellations != areRoutine" "true"
 mutate "overload: a context that limits only the wait changes the order" TestCallersStayInOrderUnlessRequestsTimeOut \
-	internal/engine/wait_order.go "worked <= minWork" "false"
+	internal/engine/wait_order.go "t.worked <= minWork" "false"
 mutate "overload: a patient caller stays at risk" TestPatientCallersAreServedWhileRequestsTimeOut \
 	internal/waitline/order.go " && !q.overload.isOutlived(age)" ""
 mutate "overload: a timeout in the queue starts the rule" TestAWorkerPoolRecoversFromTimeouts \

@@ -23,7 +23,7 @@ const (
 	afterUnlock cancelPoint = iota
 	beforeUnlock
 	duringUnlock // which runs in the background
-	afterLock    // the context limits only the wait
+	afterLock    // Lock gets a child of the context of the work
 	cancelPoints
 )
 

@@ -109,6 +109,7 @@ func TestWastedTurnsAreRecognized(t *testing.T) {
 	for name, change := range map[string]func(*scenario){
 		"every attempt is canceled": func(s *scenario) { s.clients, s.load, s.roundTrip = 1, 20, 20*time.Millisecond },
 		"callers also cancel":       func(s *scenario) { s.cancelAt = beforeUnlock },
+		"Lock gets a child context": func(s *scenario) { s.cancels, s.cancelAt = false, afterLock },
 		"quorum":                    func(s *scenario) { s.kind = groupKinds[4] },
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {

@@ -137,12 +137,14 @@ func (r *run) makeCall(c *call) {
 		c.work, c.waited.to = r.hold, r.now()
 		return
 	}
-	h, err := r.open(c)(ctx, options...)
+	lockCtx, cancelLock := context.WithCancel(ctx)
+	defer cancelLock()
+	h, err := r.open(c)(lockCtx, options...)
 	if c.waited.to, c.err = r.now(), err; err != nil {
 		return
 	}
 	if r.cancelAt == afterLock {
-		cancel()
+		cancelLock()
 	}
 	r.doWork(ctx, c)
 	c.unlocked = r.now()
