@@ -140,7 +140,7 @@
 //	quorum round.mu       mutexes of their members.
 //	holding rollback.mu   Guards a rollback. It is locked before Owner.mu.
 //	holding.Owner.mu      Guards an owner and its holds.
-//	holding holderIndex   Guards the owners by key. It is locked after Owner.mu.
+//	holding holderIndex   Guards the lists of owners. It is locked after Owner.mu.
 //	fairWaiter.mu         Guards the last known state of a fair queue entry.
 //	keepAlives.mu         Guards the keep-alives of package semaphore.
 //	waitline.Queues.mu    Guards the local wait queues.
