@@ -28,7 +28,7 @@ mutate "holds are not verified after a reconnect" TestASubscribedHolderDetectsAR
 
 # Fallback: a timeout and a retry.
 mutate "a wait ends at a temporary error" TestLockRetriesWhileTheServerHasTooManyClients internal/engine/acquisition.go \
-	"if !retry.WaitToRetryShared(a.waitCtx, err, w.shared) {" "if true {"
+	"if !retry.WaitToRetryShared(a.waitCtx, err, a.sharedOr(w.shared)) {" "if true {"
 mutate "a resumed run grants the grace period" TestASuspendedRunKillsItsCommandWhenItResumes \
 	cmd/holdfast/internal/supervisor/supervisor.go "time.Until(trustedUntil(s.Hold)) <= 0 {" "false {"
 mutate "a duplicate's pool timeout ends the attempt" TestAPoolTimeoutOfADuplicateDoesNotFailTheAcquire \
