@@ -92,16 +92,16 @@ func TestALongPauseOfAMultiLockDoesNotBlockItsMembers(t *testing.T) {
 		time.Sleep(time.Second)
 		second := z.MustLock(orders)
 		z.MustUnlock(first)
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(5 * time.Millisecond) // a failed probe of the holder would make it back off
 		if !z.Exists("a") {
 			z.Fatal(`got "a" free, want the multi lock to keep it`)
 		}
 		p.down.Store(1)
 		z.MustUnlock(second)
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(time.Millisecond)
 		p.down.Store(0)
 		bystander := z.StartAcquire(a.Lock, holdfast.WithWait(3*time.Second))
-		for range 30 {
+		for start := time.Now(); time.Since(start) < 3*time.Second; time.Sleep(time.Millisecond) {
 			_ = orders.Do(z.Ctx(), func(context.Context) error {
 				time.Sleep(100 * time.Millisecond)
 				return nil
