@@ -132,6 +132,7 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 		}
 		if a.stopFirstLook != nil {
 			a.stopFirstLook()
+			a.leaveRivals()
 		}
 	}()
 	for blocker := a.whereOthersWait(); ; {

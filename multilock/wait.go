@@ -51,11 +51,12 @@ func (a *acquisition) waitFor(blocker *member, failed bool) (next *member, err e
 	if a.waitingSince.IsZero() {
 		a.waitingSince, a.collection = time.Now(), newCollection(a.members)
 		a.stopFirstLook = a.scheduleFirstLook()
+		a.joinRivals()
 	}
 	if failed { // The call holds nothing, and a wait for one member alone retries by itself.
 		return a.await(a.Wait, blocker, engine.WaitOptions{Reserve: a.timeToFinish()})
 	}
-	if a.turns > 0 && a.isOverdue() {
+	if a.turns > 0 && a.isOverdue() && !a.yieldsToRivals(blocker) {
 		longHeld := a.longHeld()
 		if longHeld == nil {
 			return nil, a.collect(blocker)

@@ -3,6 +3,8 @@ mutate "a multi lock never collects" 'TestAMultiLockWaitsAtMostHalfASecondLonger
 	"collectAfter = 300 * time.Millisecond" "collectAfter = 20 * time.Second"
 mutate "a multi lock always collects" TestTransfersBetweenRandomAccountsRunConcurrently multilock/wait.go \
 	"collectAfter = 300 * time.Millisecond" "collectAfter = 0 * time.Millisecond"
+mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \
+	" && !a.yieldsToRivals(blocker)" ""
 mutate "a multi lock keeps members in a moving queue" TestAMultiLockInAMovingQueueKeepsItsPlaceAndNoOtherMember \
 	multilock/wait.go "a.turns > 0 && a.isOverdue()" "a.turns == 0"
 mutate "a multi lock gives up its turn at its first fair member" TestAMultiLockQueuesAgainOnlyAtALaterFairMember/first_fair \
