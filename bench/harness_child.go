@@ -22,9 +22,10 @@ const childVariable = "HOLDFAST_BENCH_CHILD"
 type Child struct {
 	worker.Worker
 
-	addr   string
-	locker locker
-	fleet  fleet
+	addr       string
+	locker     locker
+	fleet      fleet
+	candidates *candidates
 
 	mu    sync.Mutex
 	locks map[string]mutex

@@ -33,8 +33,12 @@ type settings struct {
 
 	LimiterInterval time.Duration // in limiter/saturated
 
-	Shrink        int           // divides the number of names, calls and permits in standby, admission and limiter/memory
-	StandbySettle time.Duration // from the last election to the window
+	Stall        stallLoad
+	StallStep    time.Duration // the unit of the timeline in stall
+	TakeoverPoll time.Duration // of redislock in takeover
+
+	Shrink        int           // divides the number of names, calls and permits in standby, takeover, admission and limiter/memory
+	StandbySettle time.Duration // from the last election to the window, and before each takeover
 	StandbyWindow time.Duration
 	Baseline      string // the commit of baselinePeer
 }
@@ -60,6 +64,8 @@ func fullSettings(rounds int, window time.Duration) settings {
 		BusyWait: 1500 * time.Millisecond,
 
 		LimiterInterval: time.Second,
+
+		StallStep: stallStep,
 
 		Shrink:        1,
 		StandbySettle: 12 * time.Second,
@@ -90,6 +96,8 @@ func quickSettings() settings {
 
 		LimiterInterval: 40 * time.Millisecond,
 
+		StallStep: 4 * time.Millisecond,
+
 		Shrink:        100,
 		StandbySettle: 100 * time.Millisecond,
 		StandbyWindow: 200 * time.Millisecond,
@@ -102,6 +110,9 @@ type figure struct {
 	Unit   string    `json:"unit"`
 	Better direction `json:"better"`
 }
+
+// chartPercent is the unit of the points of a timeline, which the table omits.
+const chartPercent = "% (chart only)"
 
 type direction string
 
@@ -129,6 +140,8 @@ type workload struct {
 
 func everyRound(s settings) int { return s.Rounds }
 
+func oneRound(settings) int { return 1 }
+
 // anyGoLibrary accepts the Go libraries, including holdfast.
 func anyGoLibrary(p peer) bool { return p.open != nil }
 
@@ -149,7 +162,8 @@ var workloads = append([]workload{
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 	admission("burst", 2_000), admission("middleware", 200), restorePairs(1), restorePairs(128),
-}, slices.Concat(synchronizerPairs(), latencies(), contentions(), groupWorkloads(), composites(), zoneWorkloads(), overloadWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
+	throughLock.workload(), throughLead.workload(),
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), groupWorkloads(), composites(), zoneWorkloads(), overloadWorkloads(), stallWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {

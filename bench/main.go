@@ -47,7 +47,7 @@
 // TryNextAfter (20 ms by default): it abandons a slower attempt and then waits for a
 // notification. Under load with 128 callers, 2 of 6 rounds got stuck with 20 ms and none
 // of 6 with 5 s. In the hot workload it got stuck with both values, for unknown reasons.
-// The contend, do and standby workloads use 5 s.
+// The contend, do, stall and standby workloads use 5 s.
 //
 // # Workloads
 //
@@ -257,6 +257,11 @@
 // compare the plain lock with redislock, 1 ms from Redis, at loads of 1.2, 2 and 20. At
 // 1.2, the backlog needs several seconds to build up, so the window is three times as long.
 //
+// # Stalls and takeovers
+//
+// README.md describes the stall and takeover workloads, and the flags that adapt them to
+// a machine. They run one round, and ignore -seconds.
+//
 // # Callers outside the queue
 //
 // In the outsider workloads, 16 holdfast clients contend as in contend/lock/16. One more
@@ -425,6 +430,9 @@ type flags struct {
 	plot       string
 	cpuProfile string
 	memProfile string
+
+	stall        stallLoad
+	takeoverPoll time.Duration
 }
 
 func parseFlags(args []string, errs io.Writer) (flags, error) {
@@ -438,9 +446,15 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	set.StringVar(&f.baseline, "baseline", "03cc1ee", "the `commit` of holdfast that the holdfast-baseline column measures")
 	set.BoolVar(&f.quick, "quick", false, "smoke test with small sizes and one round; the figures are meaningless")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
-	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs, contend/lock and overload/lock/5ms workloads into this `directory`")
+	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs, contend/lock, overload/lock/5ms and stall workloads into this `directory`")
 	set.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of this process to this `file`")
 	set.StringVar(&f.memProfile, "memprofile", "", "write a profile of all its allocations to this `file`")
+	set.IntVar(&f.stall.PlainRate, "stall-rate", 1400, "`calls` per second on plain locks in stall, for every library")
+	set.IntVar(&f.stall.FairRate, "stall-fair-rate", 700, "`calls` per second on fair locks in stall")
+	set.IntVar(&f.stall.MultiRate, "stall-multi-rate", 700, "`calls` per second on multi locks in stall")
+	set.IntVar(&f.stall.ServerCPU, "stall-cpu", 25, "the CPU limit in stall/server, in `percent` of a core")
+	set.IntVar(&f.stall.MasterCPU, "stall-cluster-cpu", 15, "the CPU limit of each master in stall/cluster, in `percent` of a core")
+	set.DurationVar(&f.takeoverPoll, "takeover-poll", 5*time.Second, "redislock's polling `interval` in takeover")
 	if err := set.Parse(args); err != nil {
 		return f, err
 	}
@@ -451,6 +465,12 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 		return f, fmt.Errorf("-rounds must be at least 1, got %d", f.rounds)
 	case f.seconds < 0.05:
 		return f, fmt.Errorf("-seconds must be at least 0.05, got %v", f.seconds)
+	case min(f.stall.PlainRate, f.stall.FairRate, f.stall.MultiRate) < 2:
+		return f, errors.New("-stall-rate, -stall-fair-rate and -stall-multi-rate must be at least 2")
+	case min(f.stall.ServerCPU, f.stall.MasterCPU) < 1 || max(f.stall.ServerCPU, f.stall.MasterCPU) > 100:
+		return f, errors.New("-stall-cpu and -stall-cluster-cpu must be from 1 to 100")
+	case f.takeoverPoll < time.Millisecond || f.takeoverPoll > 10*time.Second:
+		return f, fmt.Errorf("-takeover-poll must be from 1ms to 10s, got %v", f.takeoverPoll)
 	}
 	return f, nil
 }
@@ -515,7 +535,8 @@ func (f flags) settings() settings {
 	if f.quick {
 		s = quickSettings()
 	}
-	s.Baseline = f.baseline
+	s.Baseline, s.Stall = f.baseline, f.stall
+	s.TakeoverPoll = f.takeoverPoll / time.Duration(s.Shrink) // the same load with fewer names
 	return s
 }
 

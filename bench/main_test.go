@@ -98,8 +98,22 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		wanted = append(wanted, rate, cpu)
 	}
 	wanted = append(wanted, saturatedShare, saturatedRequests, limiterMemoryFigure(1), limiterMemoryFigure(limiterCallers))
+	for _, through := range []takeover{throughLock, throughLead} {
+		duration, commands := through.figures("second", 100)
+		wanted = append(wanted, duration, commands)
+	}
+	var plots []string
+	for _, on := range deployments {
+		plots = append(plots, stallChartFile(on))
+		for _, lock := range stallLocks {
+			wanted = append(wanted, stall{on, lock}.recovered())
+		}
+	}
 	for _, c := range charts {
-		if _, err := os.Stat(filepath.Join(dir, c.file)); err != nil {
+		plots = append(plots, c.file)
+	}
+	for _, plot := range plots {
+		if _, err := os.Stat(filepath.Join(dir, plot)); err != nil {
 			t.Error(err)
 		}
 	}
@@ -139,6 +153,7 @@ func TestAMissingBaselineIsSkipped(t *testing.T) {
 func TestInvalidFlagsAreRejected(t *testing.T) {
 	for _, args := range [][]string{
 		{"-rounds", "0"}, {"-seconds", "0"}, {"-only", "("}, {"-peers", "unknown"}, {"-only", "unknown"}, {"extra-argument"},
+		{"-stall-rate", "0"}, {"-stall-cpu", "0"}, {"-stall-cluster-cpu", "101"}, {"-takeover-poll", "0"},
 	} {
 		if err := run(t.Context(), args, t.Output(), t.Output()); err == nil {
 			t.Errorf("%v: got no error, want one", args)

@@ -54,6 +54,15 @@ func (p peer) tuned(addr string) (locker, error) {
 	return p.open(addr, lease)
 }
 
+// openForManyNames opens a client for the standby and stall workloads. Tuning keeps
+// rueidislock from getting stuck, but would make redislock poll faster.
+func (p peer) openForManyNames(addr string, lease time.Duration) (locker, error) {
+	if p.name == rueidislockPeer.name {
+		return p.openTuned(addr, lease)
+	}
+	return p.open(addr, lease)
+}
+
 // A locker is one client of a library, with its connections and background work. It is
 // safe for concurrent use.
 type locker interface {

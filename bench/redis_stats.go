@@ -35,6 +35,14 @@ func (c redisCounters) calls(names ...string) (sum float64) {
 	return sum
 }
 
+// allCalls returns the total calls of all commands.
+func (c redisCounters) allCalls() (sum float64) {
+	for _, n := range c.commands {
+		sum += n
+	}
+	return sum
+}
+
 func (s *stats) read() (redisCounters, error) {
 	c := redisCounters{commands: map[string]float64{}}
 	for _, section := range []string{"commandstats", "cpu", "persistence"} {

@@ -161,7 +161,7 @@ func median(values []float64) float64 {
 // markdown prints the machine, the settings, the table and the problems.
 func (r *report) markdown(w io.Writer) {
 	fmt.Fprintf(w, "%s\n\n", r.Machine)
-	fmt.Fprintf(w, "Medians of %s (held locks, standby and waiting for a rate limiter: %d; its memory: 1) of %v each; %d held locks; %d waiters.\n\n",
+	fmt.Fprintf(w, "Medians of %s (held locks, standby and waiting for a rate limiter: %d; its memory, stall and takeover: 1) of %v each; %d held locks; %d waiters.\n\n",
 		count(r.Settings.Rounds, "round"), r.Settings.HeldRounds, r.Settings.Window, r.Settings.Held, r.Settings.Waiters)
 	columns := r.columns()
 	hasReference := slices.ContainsFunc(columns, func(p peer) bool { return p.reference })
@@ -179,6 +179,9 @@ func (r *report) markdown(w io.Writer) {
 	row(w, header)
 	fmt.Fprintln(w, "|---|---|---|"+strings.Repeat("---:|", len(header)-3))
 	for _, s := range r.Figures {
+		if s.Unit == chartPercent {
+			continue
+		}
 		cells := []string{s.Name, s.Unit, string(s.Better)}
 		for _, p := range columns {
 			v, ok := s.Medians[p.name]

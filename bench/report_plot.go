@@ -57,6 +57,9 @@ func (r *report) draw(dir string) (err error) {
 	for _, c := range charts {
 		err = errors.Join(err, c.draw(r, dir))
 	}
+	for _, on := range deployments {
+		err = errors.Join(err, r.drawStall(on, dir))
+	}
 	return err
 }
 

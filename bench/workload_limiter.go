@@ -169,5 +169,5 @@ func limiterMemory(callers int) workload {
 		size, err := server.keyBytes(ctx)
 		return []reading{{limiterMemoryFigure(callers), float64(size) / float64(result.Total)}}, err
 	}
-	return limiterWorkload(fmt.Sprint("memory/", callers), func(settings) int { return 1 }, measure)
+	return limiterWorkload(fmt.Sprint("memory/", callers), oneRound, measure)
 }

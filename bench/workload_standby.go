@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -77,10 +76,9 @@ func runStandby(ctx context.Context, b *bench, p peer, names int) ([]reading, er
 	seconds := after.at.Sub(before.at).Seconds()
 	redisCPU := 100 * (after.redis.cpu - before.redis.cpu) / seconds
 	clientCPU := 100 * (after.clients.CPU - before.clients.CPU).Seconds() / seconds
-	all := slices.Collect(maps.Keys(after.redis.commands))
 	readings := []reading{
 		{standbyFigure(names, "Redis CPU", "% of a core"), redisCPU},
-		{standbyFigure(names, "commands", "/s"), (after.redis.calls(all...) - before.redis.calls(all...)) / seconds},
+		{standbyFigure(names, "commands", "/s"), (after.redis.allCalls() - before.redis.allCalls()) / seconds},
 		{standbyFigure(names, "AOF growth", "bytes/s"), (after.redis.aofSize - before.redis.aofSize) / seconds},
 		{standbyFigure(names, "client CPU", "% of a core"), clientCPU},
 	}

@@ -17,11 +17,7 @@ func (c *Child) OpenPeer(args OpenArgs, _ *struct{}) error {
 	if !ok {
 		return fmt.Errorf("unknown peer %q", args.Peer)
 	}
-	// Tuning keeps rueidislock from getting stuck, but would make redislock poll faster.
-	if p.name == rueidislockPeer.name {
-		p.open = p.openTuned
-	}
-	l, err := p.open(args.Addr, args.Lease)
+	l, err := p.openForManyNames(args.Addr, args.Lease)
 	c.Library = peerLibrary{locker: l, lease: args.Lease}
 	return err
 }
@@ -33,8 +29,14 @@ type peerLibrary struct {
 }
 
 func (l peerLibrary) Lead(name string, changed func(leading bool)) error {
+	l.lead(context.Background(), name, changed)
+	return nil
+}
+
+// lead competes for name until ctx is done, and then releases it.
+func (l peerLibrary) lead(ctx context.Context, name string, changed func(leading bool)) {
 	// Without a deadline, redislock stops waiting after one lease.
-	ctx, cancel := context.WithTimeout(context.Background(), 24*time.Hour)
+	ctx, cancel := context.WithTimeout(ctx, 24*time.Hour)
 	defer cancel()
 	for ctx.Err() == nil {
 		if m := l.locker.Named(name); m.Lock(ctx) == nil {
@@ -44,15 +46,19 @@ func (l peerLibrary) Lead(name string, changed func(leading bool)) error {
 		}
 		time.Sleep(time.Second) // as holdfast.Lead does
 	}
-	return ctx.Err()
 }
 
-// keep returns when the lock is lost.
+// keep returns when the lock is lost. If ctx is done first, it releases the lock.
 func (l peerLibrary) keep(ctx context.Context, m mutex) {
 	ticker := time.NewTicker(l.lease / 3)
 	defer ticker.Stop()
 	for m.Held() {
-		<-ticker.C
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			_ = m.Unlock(context.WithoutCancel(ctx)) // or the lease expires
+			return
+		}
 		if r, ok := m.(renewer); ok {
 			_ = r.Renew(ctx) // retried at the next tick, until the lease expires
 		}
