@@ -35,6 +35,7 @@
 //	session   one connection to one server, for the lifetime of one redis.PubSub
 //	router    the goroutine that assigns topics to sessions and drops idle topics
 //	finder    looks up the server of a channel for the router
+//	poller    wakes the waiters of a holdfast.Client while their topics have no connection
 //
 // The router starts with the first subscription and runs until [Manager.Close]. It moves
 // each topic through these states:

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // Config configures a Manager. The zero value is valid.
@@ -45,6 +47,7 @@ type Manager struct {
 	rdb    redis.UniversalClient
 	config Config
 	finder *finder
+	sender *script.Sender // nil without PollWhileDisconnected
 	// findServer is finder.serverOf, except in tests. Only the router calls it.
 	findServer func(ctx context.Context, channel string, twin bool) (server, error)
 
@@ -52,7 +55,7 @@ type Manager struct {
 	cancel     context.CancelFunc
 	noDialCtx  context.Context // already canceled: go-redis can do I/O but not dial
 	routerWake chan struct{}   // capacity 1; signals that the router has work
-	wg         sync.WaitGroup  // the router and all session goroutines
+	wg         sync.WaitGroup  // the router, the pollers and all session goroutines
 	events     atomic.Uint64   // see Events; incremented under mu
 
 	// mu guards the fields below and all topics and sessions. Code that may queue a
@@ -65,6 +68,7 @@ type Manager struct {
 	idle        list.List // of *topic without Subscriptions, longest idle first
 	sessions    map[string]*session
 	failures    map[string]*backoff // session failures by server name
+	pollers     map[string]*poller  // by poller.server
 	started     bool
 	closed      bool
 	delta       int        // queued for Config.Changed
@@ -148,6 +152,7 @@ type topic struct {
 	everConfirmed bool         // the server has confirmed it at least once
 	subs          map[*Subscription]struct{}
 	session       *session // where it is requested or confirmed; nil if unassigned
+	poller        *poller  // nil unless it is polled for lack of a connection
 	confirmed     bool
 	lastEvent     uint64 // Manager.events at the latest wake-up of this topic
 	lastMessage   string
@@ -176,6 +181,9 @@ type Subscription struct {
 	onWake  *func(payload string) // a pointer keeps Subscription comparable
 	payload string
 	unread  bool
+
+	created time.Time
+	pollAt  time.Time // a poller wakes it no earlier; guarded by Manager.mu
 }
 
 // Subscribe subscribes to a channel in the background. It neither blocks nor fails. The
@@ -252,7 +260,8 @@ func (m *Manager) join(channel string, wake chan struct{}, since uint64) *Subscr
 			m.routeNow(t)
 		}
 	}
-	s := &Subscription{manager: m, topic: t, wake: wake}
+	now := time.Now()
+	s := &Subscription{manager: m, topic: t, wake: wake, created: now, pollAt: now}
 	t.subs[s] = struct{}{}
 	if t.idle != nil {
 		m.idle.Remove(t.idle)
@@ -276,6 +285,9 @@ func (m *Manager) routeNow(t *topic) {
 		return
 	}
 	m.pending = append(m.pending, t)
+	if len(m.sessions) == 0 {
+		m.startPolling(t) // even the lookup of its server may need a new connection
+	}
 	if !m.started {
 		m.started = true
 		m.wg.Add(1)

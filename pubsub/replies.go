@@ -19,6 +19,12 @@ func (s *session) handleFrame(frame any, err error) error {
 	}
 	s.lastFrame = time.Now()
 	s.pinged = false
+	if !s.connected {
+		s.connected = true
+		for t := range s.topics {
+			t.stopPolling()
+		}
+	}
 	switch f := frame.(type) {
 	case nil:
 		return s.handleErrorReply(err)

@@ -56,6 +56,7 @@ func (r *router) takeDue(now time.Time) (due []*topic, wait time.Duration) {
 		r.idle.Remove(e)
 		delete(r.topics, t.channel)
 		for ; t != nil; t = t.twin {
+			t.stopPolling()
 			if t.session != nil {
 				t.session.drop(t)
 			}
@@ -143,6 +144,11 @@ func (r *router) assign(t *topic, server server) {
 		r.routeNow(t.twin)
 	}
 	s := r.sessions[server.name]
+	if s != nil && s.connected {
+		t.stopPolling()
+	} else {
+		r.startPolling(t)
+	}
 	if s == nil {
 		if f := r.failures[server.name]; f != nil && time.Now().Before(f.until) {
 			r.routeAt(t, f.until)

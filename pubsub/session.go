@@ -30,6 +30,7 @@ type session struct {
 	lastReply time.Time     // start of the current wait for an expected reply
 	lastFrame time.Time
 	pinged    bool // a PING has been queued since the last frame
+	connected bool // a frame has arrived
 	accepted  bool // the server has confirmed a subscription
 	ended     bool
 }

@@ -89,6 +89,8 @@ func New(config Config) *Backend {
 		Changed: config.Tracer.Subscriptions,
 	}
 	b.PubSub, b.ObserverPubSub = pubsub.New(config.Redis, subscriptions), pubsub.New(config.Redis, subscriptions)
+	b.PubSub.PollWhileDisconnected(sender)
+	b.ObserverPubSub.PollWhileDisconnected(sender)
 	return b
 }
 

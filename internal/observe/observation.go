@@ -157,7 +157,7 @@ func (o *observation) stop() {
 // countMessage is what a release publishes only to count the observers.
 const countMessage = "count"
 
-// notify handles a message or, if message is empty, a confirmation or a refusal.
+// notify handles a message or, if message is empty, a confirmation, a refusal or a poll.
 func (o *observation) notify(message string) {
 	refusal := o.handleWakeUp(message) // the logger runs without the mutex
 	if refusal != nil && !engine.StateOf[observations](o.engine).warned.Swap(true) {
@@ -171,12 +171,12 @@ func (o *observation) handleWakeUp(message string) (refusal error) {
 	switch {
 	case o.own == nil || message == countMessage:
 	case message == "":
-		if o.own.Confirmed() && o.shared.Confirmed() { // one read covers both confirmations
-			o.readSoon(script.IdleUpkeep)
-		}
 		// One channel alone would falsify the number of waiters. The next read tries again.
 		if refusal = cmp.Or(o.own.Err(), o.shared.Err()); refusal != nil {
 			o.unsubscribe()
+		} else if o.own.Confirmed() == o.shared.Confirmed() {
+			// One read covers both confirmations. Without either, there is no connection.
+			o.readSoon(script.IdleUpkeep)
 		}
 	default:
 		if o.pace.recordMessage(time.Now()) {

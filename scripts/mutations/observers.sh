@@ -28,7 +28,7 @@ mutate "observer: an expiry is not awaited" 'TestRLockConformance/^redis$/sees_a
 mutate "observer: a notification during a read is lost" TestAChangeDuringAReadCausesAnotherRead internal/observe/observation.go \
 	"o.again = true" ""
 mutate "observer: a confirmation causes no read" TestAnObserverSeesAReleaseBeforeItsSubscription internal/observe/observation.go \
-	"if o.own.Confirmed() && o.shared.Confirmed() {" "if false {"
+	"if o.own.Confirmed() == o.shared.Confirmed() {" "if false {"
 mutate "observer: a new observer gets an old state" TestANewObserverStartsWithTheCurrentState internal/observe/observe.go \
 	"case s.read >= awaited &&" "case s.read > 0 &&"
 long=true mutate "observer: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
