@@ -132,7 +132,7 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 		}
 		if a.stopFirstLook != nil {
 			a.stopFirstLook()
-			a.leaveRivals()
+			a.leaveRivals(h != nil)
 		}
 	}()
 	for blocker := a.whereOthersWait(); ; {

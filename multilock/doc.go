@@ -83,11 +83,15 @@
 //     of another batch for three round trips, to break a tie with another call.
 //  2. If it cannot use a turn after 300 ms, it collects its members in order and keeps those
 //     that it has, as nested locks would. Free members are still acquired in batches.
-//     It collects later if other multi locks of its client wait and need the busy member.
 //  3. It releases its members if the next one keeps its holder for 300 ms. That holder may
 //     be waiting for one of them, so backing off also breaks every cycle before deadlock
 //     detection sees it. If the hold then goes on, the call allows longer holds the next
 //     time, so that it can still acquire. After a cycle, it may collect in another order.
+//
+// Collecting leaves members idle, so rule 2 has an exception for peaks. While the client's
+// other multi locks acquire the busy member without collecting, a call goes on taking
+// turns: up to eight for each waiting call of the client that needs this member and has
+// more than half as many members. The exception does not apply at fair or quorum locks.
 //
 // Each call that passes its turn on takes a round trip, so a caller of the same client that
 // is queued behind many of them may exhaust a short wait although its member is free.

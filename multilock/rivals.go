@@ -10,48 +10,79 @@ import (
 // This file keeps the calls of a peak from all collecting.
 //
 // A call that collects leaves members idle. If all overdue calls did so, throughput would
-// fall to that of nested locks, which would keep all calls overdue. A call therefore
-// collects later the more rivals it has: other waiting calls of its client that need the
-// same member. Calls of at most half its size do not count, because their members are free
-// at once far more often, and they would starve it.
+// fall to that of nested locks, which would keep all calls overdue. A client's calls
+// therefore go on taking turns for as long as that works: each one that acquires without
+// collecting earns spare turns at its members, which overdue calls spend. Members that
+// are never free at once earn none.
+//
+// So that the success of others cannot starve a call, it takes no more turns than its
+// rivals could earn. Those are the client's other waiting calls that need the same
+// member. Calls of at most half its size do not count, because they succeed far more
+// easily.
 
-// turnsPerRival is how many turns a call passes on for each rival before it collects.
-const turnsPerRival = 4
+// turnsPerCall is how many spare turns a call earns. They are divided among its members,
+// rounding up.
+const turnsPerCall = 8
 
 // waitingCalls records which locks of one client are members of waiting multi locks.
 type waitingCalls struct {
 	mu    sync.Mutex
-	sizes map[string][]int // by key, the number of members of each call, sorted
+	byKey map[string]rivalry
+}
+
+// A rivalry describes the waiting calls that need one lock.
+type rivalry struct {
+	sizes      []int // the number of members of each call, sorted
+	spareTurns int
+}
+
+// upTo returns how many calls have at most size members.
+func (r rivalry) upTo(size int) int {
+	n, _ := slices.BinarySearch(r.sizes, size+1)
+	return n
 }
 
 func (w *waitingCalls) add(key string, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.sizes == nil {
-		w.sizes = map[string][]int{}
+	if w.byKey == nil {
+		w.byKey = map[string]rivalry{}
 	}
-	end, _ := slices.BinarySearch(w.sizes[key], size+1)
-	w.sizes[key] = slices.Insert(w.sizes[key], end, size)
+	r := w.byKey[key]
+	r.sizes = slices.Insert(r.sizes, r.upTo(size), size)
+	w.byKey[key] = r
 }
 
-func (w *waitingCalls) remove(key string, size int) {
+func (w *waitingCalls) remove(key string, size, earned int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	end, _ := slices.BinarySearch(w.sizes[key], size+1)
-	if w.sizes[key] = slices.Delete(w.sizes[key], end-1, end); len(w.sizes[key]) == 0 {
-		delete(w.sizes, key)
+	r := w.byKey[key]
+	if len(r.sizes) == 1 {
+		if delete(w.byKey, key); len(w.byKey) == 0 {
+			w.byKey = nil // a map never shrinks
+		}
+		return
 	}
-	if len(w.sizes) == 0 {
-		w.sizes = nil // a map never shrinks
-	}
+	end := r.upTo(size)
+	r.sizes = slices.Delete(r.sizes, end-1, end)
+	// Without a limit, a long peak would save up turns for a time when they are futile.
+	r.spareTurns = min(r.spareTurns+earned, turnsPerCall*len(r.sizes))
+	w.byKey[key] = r
 }
 
-// rivals returns the number of rivals of a call that has been added.
-func (w *waitingCalls) rivals(key string, size int) int {
+// spend takes a spare turn for a call that has been added and has had the given number of
+// turns. It reports whether the call got one.
+func (w *waitingCalls) spend(key string, size, turns int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	small, _ := slices.BinarySearch(w.sizes[key], size/2+1)
-	return len(w.sizes[key]) - small - 1
+	r := w.byKey[key]
+	rivals := len(r.sizes) - r.upTo(size/2) - 1
+	if r.spareTurns == 0 || turns >= turnsPerCall*rivals {
+		return false
+	}
+	r.spareTurns--
+	w.byKey[key] = r
+	return true
 }
 
 // waitingCalls returns the record of a single lock's client, and the lock's key in it.
@@ -67,19 +98,23 @@ func (a *acquisition) joinRivals() {
 	}
 }
 
-func (a *acquisition) leaveRivals() {
+func (a *acquisition) leaveRivals(acquired bool) {
+	size, earned := len(a.members), 0
+	if acquired && !a.collected {
+		earned = (turnsPerCall + size - 1) / size
+	}
 	for _, m := range a.singles {
 		calls, key := m.waitingCalls()
-		calls.remove(key, len(a.members))
+		calls.remove(key, size, earned)
 	}
 }
 
-// yieldsToRivals reports whether an overdue call waits for another turn at blocker instead
-// of collecting. At a fair or quorum lock, passing turns on is too expensive for that.
-func (a *acquisition) yieldsToRivals(blocker *member) bool {
+// spendSpareTurn reports whether an overdue call may wait for another turn at blocker
+// instead of collecting. At a fair or quorum lock, passing turns on is too expensive.
+func (a *acquisition) spendSpareTurn(blocker *member) bool {
 	if blocker.quorum != nil || blocker.isFair() {
 		return false
 	}
 	calls, key := blocker.waitingCalls()
-	return a.turns < turnsPerRival*calls.rivals(key, len(a.members))
+	return calls.spend(key, len(a.members), a.turns)
 }

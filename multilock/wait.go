@@ -21,7 +21,8 @@ const collectAfter = 300 * time.Millisecond
 // waiting is the state of a call that has had to wait. It is zero before the first wait.
 type waiting struct {
 	waitingSince time.Time
-	turns        int // the number of waits that ended with the member being available
+	turns        int  // the number of waits that ended with the member being available
+	collected    bool // the call has begun to collect at least once
 	collection
 
 	firstLook     <-chan map[*engine.Lock]string // see scheduleFirstLook
@@ -56,9 +57,10 @@ func (a *acquisition) waitFor(blocker *member, failed bool) (next *member, err e
 	if failed { // The call holds nothing, and a wait for one member alone retries by itself.
 		return a.await(a.Wait, blocker, engine.WaitOptions{Reserve: a.timeToFinish()})
 	}
-	if a.turns > 0 && a.isOverdue() && !a.yieldsToRivals(blocker) {
+	if a.turns > 0 && a.isOverdue() && !a.spendSpareTurn(blocker) {
 		longHeld := a.longHeld()
 		if longHeld == nil {
+			a.collected = true
 			return nil, a.collect(blocker)
 		}
 		blocker = longHeld

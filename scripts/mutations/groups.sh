@@ -4,7 +4,13 @@ mutate "a multi lock never collects" 'TestAMultiLockWaitsAtMostHalfASecondLonger
 mutate "a multi lock always collects" TestTransfersBetweenRandomAccountsRunConcurrently multilock/wait.go \
 	"collectAfter = 300 * time.Millisecond" "collectAfter = 0 * time.Millisecond"
 mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \
-	" && !a.yieldsToRivals(blocker)" ""
+	" && !a.spendSpareTurn(blocker)" ""
+mutate "rivals take turns that they have not earned" TestRivalMultiLocksAmongBusyMembersStillCollect multilock/rivals.go \
+	"r.spareTurns == 0 || " ""
+mutate "small multi locks are rivals of a batch" TestABatchCollectsAmongItsClientsSmallMultiLocks multilock/rivals.go \
+	" - r.upTo(size/2)" ""
+mutate "rivals save up turns without limit" TestSpareTurnsAreLimitedAndEndWithTheLastCall multilock/rivals.go \
+	", turnsPerCall*len(r.sizes))" ")"
 mutate "a multi lock keeps members in a moving queue" TestAMultiLockInAMovingQueueKeepsItsPlaceAndNoOtherMember \
 	multilock/wait.go "a.turns > 0 && a.isOverdue()" "a.turns == 0"
 mutate "a multi lock gives up its turn at its first fair member" TestAMultiLockQueuesAgainOnlyAtALaterFairMember/first_fair \
