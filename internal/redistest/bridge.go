@@ -48,7 +48,8 @@ type bridge struct {
 	listener  net.Listener
 	clock     *Clock
 	tasks     sync.WaitGroup
-	roundTrip atomic.Int64 // in nanoseconds
+	roundTrip atomic.Int64              // in nanoseconds
+	processor atomic.Pointer[Processor] // nil if the capacity is unlimited
 
 	mu      sync.Mutex
 	resumed *sync.Cond
@@ -117,14 +118,26 @@ func (b *bridge) forward(client net.Conn) {
 		if p.subscribes {
 			b.update(func() { b.conns[c] = true })
 		}
-		b.clock.follow()
-		c.exchange(p)
-		var deliveries sync.WaitGroup // the commands may have published messages
-		for _, subscriber := range b.subscribers() {
-			deliveries.Go(func() { subscriber.exchange(pipeline{}) })
+		switch processor := b.processor.Load(); {
+		case processor == nil:
+			b.run(c, p)
+		case p.takesTime:
+			processor.run(b, c, p)
+		default:
+			c.exchange(p, nil)
 		}
-		deliveries.Wait()
 	}
+}
+
+// run executes a pipeline and delivers its replies and messages.
+func (b *bridge) run(c *bridgeConn, p pipeline) {
+	b.clock.follow()
+	c.exchange(p, nil)
+	var deliveries sync.WaitGroup // the commands may have published messages
+	for _, subscriber := range b.subscribers() {
+		deliveries.Go(func() { subscriber.exchange(pipeline{}, nil) })
+	}
+	deliveries.Wait()
 }
 
 // A pipeline is the commands that a client has written together.
@@ -162,26 +175,33 @@ func readPipeline(r *bufio.Reader) (p pipeline, err error) {
 }
 
 // exchange sends a pipeline and copies all of the server's pending output to the
-// client. If the server has closed the connection, it closes the client's.
-func (c *bridgeConn) exchange(p pipeline) {
+// client. If the server has closed the connection, it closes the client's. Unless executed
+// is nil, it is called before the client receives the output.
+func (c *bridgeConn) exchange(p pipeline, executed func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_ = c.server.SetDeadline(time.Now().Add(3 * HangTimeout))    // sockets count real time
 	_, _ = c.server.Write(append(p.commands, barrier+"\r\n"...)) // on failure, the read fails too
+	var output net.Buffers
 	for pending := p.count; ; pending-- {
 		frame, err := resp.ReadReply(c.replies)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			panic(fmt.Sprintf("redistest: no reply to %.80q: a blocked server stops virtual time", p.commands))
 		}
 		if err != nil {
+			_, _ = output.WriteTo(c.client)
 			_ = c.client.Close()
 			return
 		}
 		if isBarrierReply(frame, pending) {
-			return
+			break
 		}
-		_, _ = c.client.Write(frame)
+		output = append(output, frame)
 	}
+	if executed != nil {
+		executed()
+	}
+	_, _ = output.WriteTo(c.client)
 }
 
 // disconnect ends the connection and waits until the server has noticed. Close alone may
@@ -238,4 +258,7 @@ func (b *bridge) close() {
 		}
 	})
 	b.tasks.Wait()
+	if p := b.processor.Load(); p != nil {
+		_ = p.conn.Close()
+	}
 }

@@ -23,7 +23,8 @@
 //
 // Inside [Virtual], a real server follows the clock of a synctest bubble. A preloaded
 // library sets its wall clock, so keys expire in virtual time, and each command takes
-// [RoundTrip] however slow the machine is. This needs Linux and a C compiler.
+// [RoundTrip] however slow the machine is. This needs Linux and a C compiler. The
+// server's capacity is unlimited, unless a test calls [Server.LimitCapacity].
 //
 // Some things work only in real time:
 //
