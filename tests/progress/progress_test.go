@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seeds      = flag.Uint64("seeds", 0, "run this many seeds of single locks, half as many of groups and of applications, and a quarter of pools")
+	seeds      = flag.Uint64("seeds", 0, "run this many seeds of single locks, half as many of groups and of applications, and a quarter of pools and of services")
 	onlySeed   = flag.Uint64("seed", 0, "run only this seed")
 	variant    = flag.Uint64("variant", 0, "unless 0, the seed of a small random delay of each call")
 	reportPath = flag.String("report", "", "write the report of -seed to this file, instead of checking its progress")
@@ -54,7 +54,12 @@ func check(t *testing.T, s scenario, seed uint64) {
 		r.writeReport(*reportPath)
 		return
 	}
-	if report := r.report(); s.isApplication() {
+	report := r.report()
+	if s.isService() {
+		r.checkRecovery(report)
+		return
+	}
+	if s.isApplication() {
 		r.checkApplication(report)
 		return
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// service returns a scenario of requests that end after a second, by cancellation or by
+// requestScenario returns a scenario of requests that end after a second, by cancellation or by
 // their deadline. That also stops their work.
-func service(k kind, load float64, cancels bool) scenario {
+func requestScenario(k kind, load float64, cancels bool) scenario {
 	s := scenario{
 		kind: k, sizes: k.sizes, holders: 1, clients: 3, roundTrip: time.Millisecond, turns: 200,
 		load: load, hold: 50 * time.Millisecond, wait: time.Second, deadline: true, lease: 10 * time.Second, renewed: true,
@@ -28,7 +28,7 @@ func service(k kind, load float64, cancels bool) scenario {
 	return s
 }
 
-// drawRequests returns the calls of a service, which all have the same timeout.
+// drawRequests returns the calls of such a scenario, which all have the same timeout.
 func (s scenario) drawRequests() []*call {
 	calls := s.drawCalls(1)
 	for _, c := range calls {
@@ -80,7 +80,7 @@ func TestAnOverloadedLockCompletesAsManyRequestsAsPolling(t *testing.T) {
 	quick := []string{"plain, 5, true", "semaphore, 2, false", "multi, 5, false"}
 	for _, k := range slices.Concat(kinds, groupKinds) {
 		for i, load := range []float64{1.2, 2, 5, 20, 1.2, 2, 5, 20} {
-			s := service(k, load, i < 4)
+			s := requestScenario(k, load, i < 4)
 			name := fmt.Sprintf("%s, %v, %t", k.name, load, s.cancels)
 			if strings.Contains(k.name, "fair") || *seeds == 0 && !slices.Contains(quick, name) {
 				continue
@@ -113,7 +113,7 @@ func TestWastedTurnsAreRecognized(t *testing.T) {
 		"quorum":                    func(s *scenario) { s.kind = groupKinds[4] },
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
-			s := service(kinds[0], 5, true)
+			s := requestScenario(kinds[0], 5, true)
 			s.turns = 60
 			change(&s)
 			r := playCalls(t, s, 1, s.drawRequests())
@@ -129,7 +129,7 @@ func TestWastedTurnsAreRecognized(t *testing.T) {
 func TestPatientCallersAreServedWhileRequestsTimeOut(t *testing.T) {
 	t.Parallel()
 	redistest.RunVirtual(t, "plain", func(t *testing.T) {
-		s := service(kinds[0], 3, true)
+		s := requestScenario(kinds[0], 3, true)
 		calls := s.drawRequests()
 		s.clients++
 		for i := 0; i < len(calls); i += 15 {
@@ -151,7 +151,7 @@ func TestCallersStayInOrderUnlessRequestsTimeOut(t *testing.T) {
 	t.Parallel()
 	for name, wait := range map[string]time.Duration{"all acquire": time.Minute, "waits expire": time.Second} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
-			r := &run{T: t, scenario: service(kinds[0], 1, false)}
+			r := &run{T: t, scenario: requestScenario(kinds[0], 1, false)}
 			r.startServers(1)
 			r.start = time.Now()
 			var latest atomic.Int64
@@ -182,7 +182,7 @@ func TestAWorkerPoolRecoversFromTimeouts(t *testing.T) {
 	t.Parallel()
 	for _, clients := range []int{1, 3} {
 		redistest.RunVirtual(t, fmt.Sprint(clients, " clients"), func(t *testing.T) {
-			r := &run{T: t, scenario: service(kinds[0], 1, false)}
+			r := &run{T: t, scenario: requestScenario(kinds[0], 1, false)}
 			r.clients = clients
 			r.startServers(1)
 			r.start = time.Now()

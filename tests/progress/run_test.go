@@ -17,7 +17,8 @@ type call struct {
 	at           time.Duration
 	class        string
 	client, size int
-	names        []int // in an application, instead of a size
+	names        []int     // in an application, instead of a size
+	accounts     [2]string // in a service
 	work         time.Duration
 	cancelAfter  time.Duration // if the application's callers cancel
 
@@ -58,6 +59,9 @@ func playCalls(t *testing.T, s scenario, seed uint64, calls []*call) *run {
 	}
 	r.setupRequests = r.requestCount()
 	r.start = time.Now()
+	if s.isService() {
+		r.limitCapacity()
+	}
 	r.scheduleFaults()
 	if delays := newDice(*variant, 4); s.isPool() {
 		r.feedWorkers(delays)
@@ -108,6 +112,9 @@ func (r *run) holdAnotherLock() (unlock func()) {
 func (r *run) open(c *call) fixture.AcquireFunc {
 	if r.isApplication() {
 		return r.openNames(r.fleet[c.client], c.names).Lock
+	}
+	if r.isService() {
+		return r.openAccount(r.fleet[c.client], c.accounts[0], c.accounts[1], c.size)
 	}
 	if r.kind.openGroup != nil {
 		return r.kind.openGroup(r.fleet[c.client], c.size).Lock
@@ -164,6 +171,8 @@ func (r *run) unlock(h holdfast.Hold, c *call) {
 	switch {
 	case r.kind.isQuorum() && r.stalled.contains(r.now()) && errors.Is(err, holdfast.ErrUnavailable):
 		// A quorum lock waits only briefly for its servers, so a stall can outlast its Unlock.
+	case r.isService() && errors.Is(err, holdfast.ErrUnavailable):
+		// So can the backlog of a saturated server.
 	case r.outage.within(period{c.at, r.now()}).length() > 0:
 		// The servers are down, or have lost the lock.
 	default:

@@ -96,6 +96,7 @@ type scenario struct {
 
 	application // zero if all callers need the same lock
 	pool        // zero if calls arrive in an open loop
+	service     // zero if Redis's capacity is unlimited
 }
 
 // recovery is how long service may stay below its usual level after a stall.
@@ -106,6 +107,9 @@ const callBudget = 2000
 
 // drawScenario returns the scenario of a seed. Consecutive seeds cover all kinds.
 func drawScenario(seed uint64) scenario {
+	if seed >= FirstServiceSeed {
+		return drawService(seed)
+	}
 	if seed >= FirstPoolSeed {
 		return drawPool(seed)
 	}
@@ -149,6 +153,9 @@ func (s scenario) drawCalls(seed uint64) (calls []*call) {
 	if s.isPool() {
 		return s.drawJobs(d)
 	}
+	if s.isService() {
+		return s.drawServiceCalls(d)
+	}
 	measured, _ := s.phases()
 	for at := time.Duration(0); at < measured[len(measured)-1].to; at += d.pause(s.gap()) {
 		c := &call{at: at, class: "small request", client: d.IntN(s.clients), size: 1 + d.IntN(s.sizes), work: d.about(s.hold)}
@@ -190,6 +197,9 @@ func (s scenario) phases() (measured []period, stall period) {
 	if s.isApplication() {
 		return nil, period{s.length / 3, s.length/3 + s.stall}
 	}
+	if s.isService() {
+		return nil, serviceStall
+	}
 	length, start := time.Duration(s.turns)*s.interval(), s.wait+10*s.interval()
 	measured = []period{{start, start + length}}
 	stall = period{start + length, start + length + s.stall}
@@ -205,6 +215,8 @@ func (s scenario) String() string {
 		shape = s.application.String()
 	} else if s.isPool() {
 		shape = s.pool.String()
+	} else if s.isService() {
+		shape = s.service.String()
 	}
 	return fmt.Sprintf("%s, %s, %d clients, round trip %v, load %.1f, hold %v, "+
 		"wait %v (deadline: %t), lease %v (renewed: %t), stall %v", s.kind.name, shape, s.clients,

@@ -1,12 +1,17 @@
 package progress
 
 // A seed determines a scenario. The lowest seeds have one single lock, and the following ranges
-// have one multi or quorum lock, whole applications, and pools of workers.
+// have one multi or quorum lock, whole applications, pools of workers, and services on a Redis
+// with a finite capacity.
 const (
 	FirstGroupSeed       = 10_000
 	FirstApplicationSeed = 20_000
 	FirstPoolSeed        = 30_000
+	FirstServiceSeed     = 40_000
 )
+
+// ServiceKinds is the number of consecutive seeds of services that cover all types of lock.
+const ServiceKinds = 9
 
 // QuickSeeds has one short scenario for each type of lock. In seed 174, a semaphore is
 // overloaded although the head of its only client always finds a free permit.

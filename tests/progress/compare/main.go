@@ -32,6 +32,9 @@ func defaultSeeds() []uint64 {
 	for i := range uint64(12) {
 		seeds = append(seeds, progress.FirstPoolSeed+i)
 	}
+	for i := range uint64(progress.ServiceKinds) {
+		seeds = append(seeds, progress.FirstServiceSeed+i)
+	}
 	return seeds
 }
 
