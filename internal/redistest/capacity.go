@@ -2,9 +2,9 @@ package redistest
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"net"
-	"regexp"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -24,8 +24,11 @@ type Processor struct {
 	turn    chan struct{}
 	conn    net.Conn
 	replies *bufio.Reader
-	total   int64 // the server's own count of commands
+	total   work // since the server started
 }
+
+// work counts what a server has done.
+type work struct{ commands, socketWrites int64 }
 
 // LimitCapacity gives the server a Processor until its next restart. Its service time is
 // initially zero. The server must be idle, and must allow INFO without a password.
@@ -35,7 +38,7 @@ func (s *Server) LimitCapacity() (*Processor, error) {
 		return nil, fmt.Errorf("redistest: limit the capacity: %w", err)
 	}
 	p := &Processor{turn: make(chan struct{}, 1), conn: conn, replies: bufio.NewReader(conn)}
-	p.newCommands()
+	p.newWork()
 	s.currentBridge().processor.Store(p)
 	return p, nil
 }
@@ -54,11 +57,15 @@ func (p *Processor) run(b *bridge, c *bridgeConn, commands pipeline) {
 		return
 	}
 	b.clock.follow()
+	var done work
 	c.exchange(commands, func() {
-		n := p.newCommands()
-		p.commands.Add(n)
-		time.Sleep(time.Duration(n * p.serviceTime.Load()))
+		done = p.newWork()
+		p.commands.Add(done.commands)
+		time.Sleep(time.Duration(done.commands * p.serviceTime.Load()))
 	})
+	if done.socketWrites == 1 { // the replies, and no message
+		return
+	}
 	// The server has written all messages before it read the INFO command.
 	for _, subscriber := range b.subscribers() {
 		if subscriber.hasOutput() {
@@ -67,20 +74,22 @@ func (p *Processor) run(b *bridge, c *bridgeConn, commands pipeline) {
 	}
 }
 
-var totalCommands = regexp.MustCompile(`total_commands_processed:(\d+)`)
-
-// newCommands returns how many commands the server has run since the last call, or 0 if
-// it is down.
-func (p *Processor) newCommands() int64 {
+// newWork returns what the server has done since the last call, apart from replying to that.
+// It is zero if the server is down.
+func (p *Processor) newWork() work {
 	_, _ = p.conn.Write([]byte("INFO stats\r\n")) // on failure, the read fails too
 	info, _ := resp.ReadReply(p.replies)
-	match := totalCommands.FindSubmatch(info)
-	if match == nil {
-		return 0
+	increase := func(name string, total *int64) int64 {
+		previous := *total
+		_, value, _ := bytes.Cut(info, []byte("\n"+name+":"))
+		value, _, _ = bytes.Cut(value, []byte("\r"))
+		*total, _ = strconv.ParseInt(string(value), 10, 64)
+		return max(*total-previous-1, 0)
 	}
-	previous := p.total + 1 // the last INFO
-	p.total, _ = strconv.ParseInt(string(match[1]), 10, 64)
-	return max(p.total-previous, 0)
+	return work{
+		commands:     increase("total_commands_processed", &p.total.commands),
+		socketWrites: increase("total_writes_processed", &p.total.socketWrites),
+	}
 }
 
 // hasOutput reports whether the server has written to the connection or closed it. With
