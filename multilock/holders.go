@@ -61,8 +61,11 @@ func (a *acquisition) scheduleFirstLook() (stop func()) {
 	ctx, cancel := context.WithCancel(a.Wait)
 	look := make(chan map[*engine.Lock]string, 1)
 	a.firstLook = look
+	inBacklog := len(a.singles) > 0 && a.singles[0].claim.InBacklog() // then it rarely collects
 	timer := time.AfterFunc(firstLookAfter, func() {
-		look <- holdersOf(ctx, locks)
+		if !inBacklog {
+			look <- holdersOf(ctx, locks)
+		}
 		close(look)
 	})
 	return func() {

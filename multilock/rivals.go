@@ -109,11 +109,18 @@ func (a *acquisition) leaveRivals(acquired bool) {
 	}
 }
 
+// turnsInBacklog is how many turns a call passes on in a backlog, in which its rivals may all
+// belong to other clients.
+const turnsInBacklog = 16
+
 // spendSpareTurn reports whether an overdue call may wait for another turn at blocker
 // instead of collecting. At a fair or quorum lock, passing turns on is too expensive.
 func (a *acquisition) spendSpareTurn(blocker *member) bool {
 	if blocker.quorum != nil || blocker.isFair() {
 		return false
+	}
+	if blocker.claim.InBacklog() && a.turns < turnsInBacklog {
+		return true
 	}
 	calls, key := blocker.waitingCalls()
 	return calls.spend(key, len(a.members), a.turns)

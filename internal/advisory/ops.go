@@ -17,16 +17,19 @@ var (
 	memberSource string
 	//go:embed undo.lua
 	undoSource string
+	//go:embed lease.lua
+	leaseSource string
 
 	queue  = script.New("advisory.queue", queueSource)
 	guard  = script.New("advisory.guard", guardSource)
 	member = script.New("advisory.member", memberSource).WithVariants(undo, nil, nil)
 	undo   = script.New("advisory.undo", undoSource)
+	lease  = script.New("advisory.lease", leaseSource)
 )
 
-// Scripts returns the Lua scripts of the queue. They call the script that they wrap, so
+// Scripts returns the Lua scripts of the queue. Most call the script that they wrap, so
 // they run only as part of a [script.Program].
-func Scripts() []*script.Script { return []*script.Script{queue, guard, member, undo} }
+func Scripts() []*script.Script { return []*script.Script{queue, guard, member, undo, lease} }
 
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"
@@ -68,6 +71,8 @@ type Waiter struct {
 	Waited time.Duration // which determines the place of a new entry
 	Late   bool          // unless it acquires, it leaves a queue that has other entries
 	RestIf RestCondition
+
+	JoinsOnly bool // it gets no entry unless the lock already has a queue
 }
 
 // A RestCondition is when a waiter behind the head may rest. [Status.Unchanged] returns
@@ -80,7 +85,12 @@ const (
 )
 
 // Acquire wraps the first acquire of an owner. Use [SplitReply] to decode the reply.
-func (q Queue) Acquire(acquire script.Op, w Waiter) script.Op { return q.wrap(acquire, "acquire", w) }
+func (q Queue) Acquire(acquire script.Op, w Waiter) script.Op {
+	if w.JoinsOnly {
+		return q.wrap(acquire, "join", w)
+	}
+	return q.wrap(acquire, "acquire", w)
+}
 
 // AcquireMember is like Acquire, for the first operation of a [script.Atomic]. If that is
 // rolled back, the waiter has left the queue and passed its turn on.
@@ -98,6 +108,10 @@ func (q Queue) Check(w Waiter, holders string) script.Op {
 	}
 	return q.wrap(op, "check", w)
 }
+
+// CheckLease replaces Check for a waiter without an entry, if the lock is plain or fenced. The
+// reply is that of an acquire which found the lock busy, with a TTL of -2 if it is free.
+func (q Queue) CheckLease() script.Op { return script.Op{Script: lease, Keys: []string{q.Key}} }
 
 // Leave returns the operation that removes an entry and passes its turn on.
 func (q Queue) Leave(entry string) script.Op {

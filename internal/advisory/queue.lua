@@ -2,7 +2,7 @@
 -- type. doc.go explains the protocol.
 -- KEYS     those of the inner script; the queue's keys are derived from KEYS[1].
 --          To acquire or check a semaphore, KEYS[2] must be its holders.
--- ARGV[1]  "acquire", "release", "check" or "leave"
+-- ARGV[1]  "acquire", "release", "check" or "leave"; "join" is an acquire that starts no queue
 -- ARGV[2]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[3]  1: a message without receivers shows that the waiter is disconnected
 -- ARGV[4]  1: KEYS[1] is a semaphore; 0: it is a lock
@@ -29,6 +29,25 @@ local action, publish, counted, entry = ARGV[1], ARGV[2], ARGV[4] == '1', ARGV[6
 local lock = KEYS[1]
 local order = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_queue'
 local expiries = order .. '_timeout'
+
+local innerArg = 10
+
+-- The command has two keys so that it fails while their slot migrates, unless this node
+-- has both. Otherwise a key could be created on both nodes, which aborts the migration.
+local function exists() return redis.call('EXISTS', order, expiries) > 0 end
+
+-- In a backlog, few locks have a queue. These calls then return before Redis creates the
+-- functions below.
+if action == 'join' or action == 'release' then
+  local ok, found = pcall(exists)
+  if ok and not found or not ok and action == 'release' then
+    local reply = run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg)
+    if action == 'release' or reply.err then return reply end
+    for _ = 1, 7 do reply[#reply + 1] = 0 end
+    return reply
+  end
+  if action == 'join' then action = 'acquire' end
+end
 
 local exclusive = 4294967296 -- the demand of a writer or a plain lock's waiter
 -- Redis is slow to format numbers, so commands get the constants as strings.
@@ -68,15 +87,10 @@ local due = restLease
 local headChanged = false
 local waits = action == 'acquire' or action == 'check' -- the caller is a waiter
 
-local innerArg = 10
 local function inner() return run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg) end
 local function text(number) return string.format('%.0f', number) end
 local function demand(waiter) return tonumber(string.match(waiter, '^%d+')) or exclusive end
 local function dueIn(ms) due = math.min(due, math.max(ms, 0)) end
-
--- The command has two keys so that it fails while their slot migrates, unless this node
--- has both. Otherwise a key could be created on both nodes, which aborts the migration.
-local function exists() return redis.call('EXISTS', order, expiries) > 0 end
 
 -- Returns the key of a read/write lock's waiting writers; see keys.WaitingWriters.
 local function marks()
@@ -185,7 +199,7 @@ if not waits then
   local reply = action == 'leave' and {1, 0} or inner()
   -- After an error here, the waiters find the lock free when they check their entries.
   pcall(function()
-    if not exists() then return end
+    if action == 'leave' and not exists() then return end
     open()
     if action == 'leave' then remove(entry) end
     readCapacity()

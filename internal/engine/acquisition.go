@@ -24,6 +24,7 @@ type acquisition struct {
 	lease         time.Duration
 	singleAttempt bool // the caller does not want to wait
 	standalone    bool // the call acquires no other lock, so it is not a Claim
+	manyMembers   bool // the call acquires advisory.BacklogNames locks or more
 	provisional   bool // see Claim.MakeProvisional
 	polling       bool // poll is running
 	forceNewOwner bool // use a new owner even if ctx carries one

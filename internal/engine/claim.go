@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -38,6 +39,8 @@ type Claim struct {
 	sub        *pubsub.Subscription
 	polling    backoff.BackOff // see PollingPolicy
 
+	pausedUntil time.Time // see pause
+
 	// storage backs a and the first request, to save two allocations.
 	storage struct {
 		a       acquisition
@@ -55,7 +58,7 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 	for i, l := range locks {
 		c := &all[i]
 		c.Lock, c.set, c.a = l, set, &c.storage.a
-		c.a.options, c.a.began = options, began
+		c.a.options, c.a.began, c.a.manyMembers = options, began, len(locks) >= advisory.BacklogNames
 		o, err := c.a.begin(l, ctx, waitCtx)
 		if err != nil {
 			for _, c := range claims[:i] {
@@ -287,6 +290,9 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 	decoded, err := c.request.handleReply(reply, result)
 	c.a.traceRecovery()
 	if c.wasBusy = err == nil && !decoded.Acquired(); c.wasBusy {
+		if c.a.waiter == nil { // a waiter records its own refusals
+			c.pausedUntil = time.Now().Add(c.a.recordDelay(result.Sent))
+		}
 		return true, nil
 	}
 	_, err = c.a.backend.Classify(err)

@@ -72,6 +72,7 @@ func (c *Claim) Wait(ctx context.Context, options WaitOptions) (waited bool, err
 	if policy := c.PollingPolicy(); policy != nil {
 		c.hold, waited, err = a.poll(policy)
 	} else {
+		c.pause()
 		w := a.newWaiter()
 		if c.hold, err = a.wait(w); err == nil {
 			waited, _ = w.lastOutcome()

@@ -36,6 +36,7 @@ type Engine struct {
 	presence   *presence.Presence
 	created    time.Time // origin of the time grid in AlignRenewal
 	usedTypes  atomic.Pointer[[]*Traits]
+	bound      advisory.Bound
 	typeStates sync.Map // see StateOf
 
 	defaultMaxHold   time.Duration

@@ -99,7 +99,7 @@ func (w *localWaiter) returnTicket() {
 		return
 	}
 	h.ticket, h.restIf = nil, advisory.NeverRest
-	if h.state != watching && h.state != awaitingHandoff { // the states without an entry
+	if h.state.needsEntry() {
 		w.enter(ready, 0)
 	}
 	if !t.stored && len(t.unanswered) == 0 {
@@ -116,10 +116,10 @@ func (w *localWaiter) returnTicket() {
 
 // mayUseAdvisory reports whether the call may join the advisory queue. A writer that wants
 // to read does not, nor does a reader that overtakes a writer, because the waiters ahead of
-// it would be waiting for its own holds.
+// it would be waiting for its own holds. In a backlog, no call does.
 func (w *localWaiter) mayUseAdvisory() bool {
 	a := w.a
-	return !a.watch.overtakes() && a.engine.Client.Advisory.Usable(a.lock.resource.Key) &&
+	return !a.inBacklog() && !a.watch.overtakes() && a.engine.Client.Advisory.Usable(a.lock.resource.Key) &&
 		(a.lock.traits.ReadWrite == nil || a.oppositeOwner() == nil)
 }
 
@@ -169,6 +169,7 @@ func (w *localWaiter) throughQueue(acquire script.Op) script.Op {
 	}
 	waiter := advisory.Waiter{
 		Entry: h.ticket.entry, Waited: time.Since(h.place.since), Late: w.timeliness == late, RestIf: h.restIf,
+		JoinsOnly: !h.ticket.stored && !w.mayStartQueue(),
 	}
 	if w.a.batch != nil {
 		return queue.AcquireMember(acquire, waiter)
@@ -231,9 +232,9 @@ func (w *localWaiter) suspendAdvisory(err error) {
 	}
 }
 
-// An entryCheck is one check of a head's entry. The watchdog sends it, together with the
-// other checks that are due, and resends it while there is no reply. It implements
-// [watchdog.Lease].
+// An entryCheck is one check of a head's entry, or of the lease if it has none. The watchdog
+// sends it, together with the other checks that are due, and resends it while there is no
+// reply. It implements [watchdog.Lease].
 //
 // A check acquires nothing and creates no entry, so nothing has to be rolled back if its
 // reply is lost, or if it is executed after the waiter has left.
@@ -248,7 +249,12 @@ type entryCheck struct {
 }
 
 func (c *entryCheck) Renewal() script.Op {
-	op := c.queue.Check(c.waiter, c.holdersKey)
+	var op script.Op
+	if c.waiter.Entry == "" {
+		op = c.queue.CheckLease()
+	} else {
+		op = c.queue.Check(c.waiter, c.holdersKey)
+	}
 	op.Priority = c.priority
 	return op
 }
@@ -272,9 +278,11 @@ func (*entryCheck) Lapsed() {}
 func (w *localWaiter) scheduleCheck(at time.Time, priority script.Priority) {
 	h := w.head()
 	h.check = &entryCheck{
-		queue: w.queue(), waiter: advisory.Waiter{Entry: h.ticket.entry, RestIf: h.restIf},
-		holdersKey: h.ticket.holdersKey, priority: priority,
+		queue: w.queue(), priority: priority,
 		reply: make(chan script.Reply, 1), overdue: at.Add(backend.ReplyTimeout),
+	}
+	if t := h.ticket; t.isStored() {
+		h.check.waiter, h.check.holdersKey = advisory.Waiter{Entry: t.entry, RestIf: h.restIf}, t.holdersKey
 	}
 	w.a.backend.Watchdog.Put(&h.check.entry, h.check, watchdog.Schedule{
 		RenewAt: at, Retry: 500 * time.Millisecond, Deadline: at.Add(advisory.RestLease),
@@ -291,6 +299,10 @@ func (w *localWaiter) cancelCheck() {
 // handleCheck handles the reply to a check. After a failure the head makes an attempt,
 // which reports or retries the error and recreates the entry.
 func (w *localWaiter) handleCheck(reply script.Reply) {
+	if w.head().state == standingBy {
+		w.handleLease(reply)
+		return
+	}
 	reply, status := advisory.SplitReply(reply)
 	lock, err := DecodeAcquire(reply)
 	if err != nil || status.Position == advisory.NotQueued || status.Due == 0 {
@@ -306,4 +318,5 @@ func (w *localWaiter) handleCheck(reply script.Reply) {
 	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, refusal, nil)
 	w.head().slow = status.Resting
 	w.enterQueued(status)
+	w.leaveIfIdle(lock.RetryAfter)
 }

@@ -18,15 +18,18 @@ import (
 //	state            advisory entry  listens on   checks the entry
 //	ready            either          (an attempt is due or in flight)
 //	awaitingHandoff  no              nothing new
+//	pausing          no              nothing
 //	watching         no              shared
+//	standingBy       no              shared       the lease, every 5 s
 //	following        behind others   own          every 600 ms
 //	promoted         first           own          no; it lasts advisory.HeadDelay
 //	first            first           shared, own  every 600 ms
 //	resting          anywhere        shared, own  every 5 s
 //
 // Each attempt ends in a state that its reply determines, and so does each check. A
-// notification or the state's time limit leads to ready, except that following leads
-// through promoted to first. Only localWaiter.enter changes the state.
+// notification or the state's time limit leads to ready, except that pausing leads to
+// watching, and following through promoted to first. Only localWaiter.enter changes the
+// state.
 type headState uint8
 
 const (
@@ -34,18 +37,26 @@ const (
 	// awaitingHandoff delays the attempt while a local handoff is possible, because a head
 	// cannot accept one during an attempt.
 	awaitingHandoff
+	pausing // in a backlog; see advisory.Bound
 	watching
+	standingBy
 	following
 	promoted
 	first
 	resting
 )
 
+// needsEntry reports whether the state relies on an entry in the advisory queue.
+func (s headState) needsEntry() bool { return s >= following }
+
 // A head is the state that the heads of a local wait queue pass on to each other. It
 // implements [waitline.HeadState].
 type head struct {
 	state headState
 	until time.Time // the state's time limit
+
+	standing advisory.Standing
+	retryAt  time.Time // the time limit of the state that follows pausing
 
 	shared *pubsub.Subscription // to the channel on which every release is published
 	own    *pubsub.Subscription // to the channel on which the advisory queue notifies it
@@ -67,7 +78,7 @@ func (h *head) Sleeps() bool { return h.state != ready }
 func (w *localWaiter) head() *head {
 	queue := w.entry.Queue
 	if queue.State == nil {
-		queue.State = &head{demand: w.demand()}
+		queue.State = &head{demand: w.demand(), standing: advisory.NewStanding()}
 	}
 	return queue.State.(*head)
 }
@@ -78,14 +89,14 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 	h, now := w.head(), time.Now()
 	w.cancelCheck()
 	switch state {
-	case watching, following, first, resting:
+	case watching, standingBy, following, first, resting:
 		// The jitter separates the clients that wait for the end of the same lease.
 		limit = max(limit+rand.N(backend.MinPollInterval), backend.MinPollInterval)
 	}
 	switch {
 	case state == watching:
 		limit = min(limit, backend.FallbackPollInterval)
-	case state == resting && limit > advisory.RestInterval+backend.MinPollInterval:
+	case (state == resting || state == standingBy) && limit > advisory.RestInterval+backend.MinPollInterval:
 		w.scheduleCheck(w.a.engine.NextIdleUpkeep(), script.IdleUpkeep)
 	case (state == following || state == first) && limit > advisory.CheckInterval:
 		w.scheduleCheck(now.Add(advisory.CheckInterval), script.Upkeep)
@@ -108,6 +119,9 @@ func (w *localWaiter) beginAttempt() {
 	}
 	h := w.head()
 	w.enter(ready, 0)
+	if h.ticket != nil && !h.ticket.stored && a.inBacklog() {
+		w.returnTicket()
+	}
 	if h.shared != nil || h.own != nil {
 		w.takeTicket()
 	}
@@ -134,7 +148,7 @@ func (w *localWaiter) updateTimeliness() time.Duration {
 	deadline, _ := w.a.waitCtx.Deadline()
 	if w.a.engine.Client.WaitQueues.Lead(w.entry) > max(time.Until(deadline), 0) {
 		w.timeliness = gaveWay
-	} else if wasInTime && w.ticket().isStored() {
+	} else if wasInTime && (w.ticket().isStored() || w.head().state == pausing) {
 		w.enter(ready, 0)
 	}
 	return never
@@ -146,6 +160,7 @@ func (w *localWaiter) updateTimeliness() time.Duration {
 func (h *head) noteMessage(payload string) {
 	if payload != "" {
 		h.restIf = advisory.NeverRest
+		h.standing.RecordRelease()
 	}
 }
 
@@ -167,6 +182,10 @@ func (w *localWaiter) sleep() error {
 			return err
 		}
 		timer.Reset(min(time.Until(h.wakeAt()), untilLate))
+		released := wakeOf(h.shared)
+		if h.state == pausing {
+			released = nil // a wake-up stays pending
+		}
 		var checked <-chan script.Reply
 		if h.check != nil {
 			checked = h.check.reply
@@ -175,7 +194,7 @@ func (w *localWaiter) sleep() error {
 		case w.handedOff = <-w.entry.Handoff: // nil if the handoff failed; then try Redis
 			a.engine.Client.WaitQueues.DisableHandoff(w.entry)
 			return nil
-		case <-wakeOf(h.shared):
+		case <-released:
 			if err := w.handleWakeUp(h.shared, h.own); err != nil {
 				return err
 			}
@@ -233,6 +252,8 @@ func (w *localWaiter) handleTimer() {
 		r := &w.a.lock.resource
 		w.a.backend.LogWaitFailure(r.Name, r.Key, h.check.overdue.Add(-backend.ReplyTimeout), backend.ErrNoReply)
 		h.check.overdue = time.Now().Add(backend.ReplyTimeout)
+	case h.state == pausing:
+		w.enter(watching, time.Until(h.retryAt))
 	case h.state == promoted:
 		// The queue is slow. The confirmation of the shared channel causes an attempt,
 		// whose reply has the holder's lease.
@@ -247,11 +268,11 @@ func (w *localWaiter) handleTimer() {
 // join the advisory queue subscribes to its own channel in advance.
 func (w *localWaiter) subscribe() error {
 	a, h := w.a, w.head()
-	if h.state == awaitingHandoff {
+	if h.state == awaitingHandoff || h.state == pausing {
 		return nil
 	}
 	needsShared := h.shared == nil && h.state != following && h.state != promoted
-	needsOwn := h.own == nil && h.ticket != nil
+	needsOwn := h.own == nil && h.ticket != nil && h.state != standingBy
 	if needsShared {
 		h.shared = a.backend.PubSub.SubscribeSince(a.lock.traits.Driver.Channel(a.lock.resource.Key, ""), h.events)
 	}
@@ -305,8 +326,13 @@ func (w *localWaiter) closeShared(queueLength int) {
 
 // closeHead releases the state of a local queue that w was the last to leave.
 func (w *localWaiter) closeHead() {
+	w.a.engine.bound.FreeSlot(&w.head().standing)
 	w.returnTicket()
 	w.closeShared(0)
+	w.closeOwn()
+}
+
+func (w *localWaiter) closeOwn() {
 	if h := w.head(); h.own != nil {
 		h.own.Close()
 		h.own = nil

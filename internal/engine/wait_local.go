@@ -150,7 +150,7 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	refusal := waitline.Refusal{LeaseEnd: w.a.holderExpiry, Reason: uint8(reply.Reason)}
 	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, refusal, nil)
 	if wasHead {
-		w.recordBusy(reply, status)
+		w.recordBusy(reply, status, result.Sent)
 	}
 	return reply, nil
 }
@@ -173,8 +173,11 @@ func (w *localWaiter) recordError(err error) {
 }
 
 // recordBusy decides how the head waits after its attempt found the lock busy.
-func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status) {
-	h := w.head()
+func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status, sent time.Time) {
+	h, pause := w.head(), time.Duration(0)
+	if h.standing.IsActive() {
+		pause = w.a.recordDelay(sent)
+	}
 	h.events = w.events
 	if status.Position != advisory.NotQueued {
 		h.ticket.hasMarker = w.leavesMarker() && reply.Reason == Taken
@@ -196,7 +199,7 @@ func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status) {
 	w.takeTicket()
 	h.restIf = advisory.AlwaysRest
 	if reply.Reason != QueueExists { // otherwise it joins that queue immediately
-		w.enter(watching, reply.RetryAfter)
+		w.enterUnqueued(reply, pause)
 	}
 }
 

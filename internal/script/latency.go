@@ -15,6 +15,10 @@ type latency struct {
 	sampled   int       // the number of samples so far
 	sampledAt time.Time // when the latest one ended
 
+	// fastest is the shortest sample. It rises by 6 ms a minute, so that it follows a server
+	// that has moved, but not one that is overloaded.
+	fastest time.Duration
+
 	// Recent slow replies distinguish a slow server from a dead connection: a call that is
 	// no later than those replies is not worth sending again.
 	allowed time.Duration
@@ -29,6 +33,7 @@ func (l *latency) record(sent time.Time) {
 	took := time.Since(sent)
 	now := sent.Add(took)
 	if !sent.Before(l.sampledAt) {
+		l.fastest = min(took, l.fastest+now.Sub(l.sampledAt)/10_000)
 		l.samples[l.sampled%len(l.samples)], l.sampledAt = took, now
 		l.sampled++
 	}
@@ -44,10 +49,7 @@ func (s *Sender) RoundTrip(key string) time.Duration { return min(s.Latency(key)
 // round trips, so neither a stall nor a new connection distorts it. It is 0 until the
 // server has replied twice.
 func (s *Sender) Latency(key string) time.Duration {
-	p := s.poolFor(key)
-	if s.Confirmer.Enabled() {
-		p = p.confirming()
-	}
+	p := s.acquirePool(key)
 	p.mu.Lock()
 	samples, n := p.latency.samples, min(p.latency.sampled, len(p.latency.samples))
 	p.mu.Unlock()
@@ -56,6 +58,29 @@ func (s *Sender) Latency(key string) time.Duration {
 	}
 	slices.Sort(samples[:n])
 	return samples[(n-1)/2]
+}
+
+// Delay estimates how long an acquire of key, which has just completed, has waited behind
+// other work. An idle server needs up to two round trips, one of them for a free connection.
+// lasting is the part that the last two samples share, so a single stall does not count.
+func (s *Sender) Delay(key string, sent time.Time) (delay, lasting time.Duration) {
+	p := s.acquirePool(key)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l, took := &p.latency, time.Since(sent)
+	if l.sampled == 0 {
+		return 0, 0
+	}
+	sample := func(age int) time.Duration { return l.samples[max(l.sampled-age, 0)%len(l.samples)] }
+	return took - 2*l.fastest, min(took, sample(1), sample(2)) - 2*l.fastest
+}
+
+// acquirePool returns the pool that sends the acquires of key.
+func (s *Sender) acquirePool(key string) *workerPool {
+	if s.Confirmer.Enabled() {
+		return s.poolFor(key).confirming()
+	}
+	return s.poolFor(key)
 }
 
 // allowance returns how long a reply may take before its connection is suspected. It is 0

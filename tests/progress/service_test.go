@@ -47,13 +47,15 @@ const (
 	afterRecovery = "from 5 s after the stall"
 )
 
+// serviceKinds has the utilization up to which each type of lock must recover. A fair lock
+// cannot bypass its queue, and a quorum lock repeats the rounds that slow servers miss.
 var serviceKinds = [ServiceKinds]struct {
 	kind        kind
 	utilization float64
 	open        accountOpener
 }{
 	{kinds[0], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].RLock(name).Lock }},
-	{kinds[1], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].FairLock(name).Lock }},
+	{kinds[1], 0.2, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].FairLock(name).Lock }},
 	{kinds[2], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
 		return c[0].FencedLock(name).Lock
 	}},
@@ -75,7 +77,7 @@ var serviceKinds = [ServiceKinds]struct {
 	{groupKinds[0], 0.5, func(c []*holdfast.Client, name, other string, _ int) fixture.AcquireFunc {
 		return c[0].MultiLock(c[0].RLock(name), c[0].RLock(other)).Lock
 	}},
-	{groupKinds[4], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
+	{groupKinds[4], 0.3, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
 		return c[0].RedLock(c[0].RLock(name), c[1].RLock(name), c[2].RLock(name)).Lock
 	}},
 }

@@ -159,24 +159,25 @@ func TestAWaiterThatCannotSubscribeNoticesARelease(t *testing.T) {
 	})
 }
 
-// scriptsOnQueues returns how many attempts and checks of queued waiters Redis runs in d.
-func scriptsOnQueues(z *fixture.Env, d time.Duration) int {
-	before := z.CommandCount("time")
+// refusalsDuring returns how many attempts find a plain lock busy in d.
+func refusalsDuring(z *fixture.Env, d time.Duration) int {
+	before := z.CommandCount("hdel")
 	time.Sleep(d)
-	return z.CommandCount("time") - before
+	return z.CommandCount("hdel") - before
 }
 
 func TestStandbysThatCannotSubscribeAddBoundedLoad(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := newPooledClient(z, refuseDial, fixture.WithoutClientInfo)
 		z.WaitForJobs(c.Client, 500)
-		if got := scriptsOnQueues(z, 1050*time.Millisecond); got == 0 || got > 100 {
+		time.Sleep(20 * time.Millisecond) // for their first attempts
+		if got := refusalsDuring(z, 1050*time.Millisecond); got == 0 || got > 100 {
 			z.Errorf("got %d attempts in a second, want 1 to 100", got)
 		}
 		wantPolledTurn(z, z.Other.Lock, c.RLock("orders").Lock, briefHold)
 
 		c.latency.Store(int64(200 * time.Millisecond))
-		if got := scriptsOnQueues(z, 3*time.Second); got > 40 {
+		if got := refusalsDuring(z, 3*time.Second); got > 40 {
 			z.Errorf("slow server: got %d attempts in 3s, want at most 40", got)
 		}
 	})
@@ -200,13 +201,13 @@ func TestALongWaitPollsEverySecondUntilItCanSubscribe(t *testing.T) {
 		z.WaitForJobs(c.Client, 1)
 		time.Sleep(20 * time.Second)
 		// Each of its two subscriptions may cause an attempt.
-		if got := scriptsOnQueues(z, 10*time.Second); got < 9 || got > 24 {
+		if got := refusalsDuring(z, 10*time.Second); got < 9 || got > 24 {
 			z.Errorf("got %d attempts in 10s, want 9 to 24", got)
 		}
 		c.broken.Store(false)
 		time.Sleep(2 * time.Second)
-		if got := scriptsOnQueues(z, 10*time.Second); got > 4 {
-			z.Errorf("after subscribing: got %d attempts and checks in 10s, want at most 4", got)
+		if got := refusalsDuring(z, 10*time.Second); got > 4 {
+			z.Errorf("after subscribing: got %d attempts in 10s, want at most 4", got)
 		}
 	})
 }
@@ -220,8 +221,8 @@ func TestASlowConfirmationOnAWorkingConnectionCausesNoPolling(t *testing.T) {
 		briefHold()
 		z.Proxy.OnNext("SUBSCRIBE", faultproxy.DelayReply(2*time.Second))
 		z.StartAcquire(c.RLock("orders").Lock)
-		if got := scriptsOnQueues(z, 1900*time.Millisecond); got > 0 {
-			z.Errorf("got %d further attempts, want none", got)
+		if got := refusalsDuring(z, 1900*time.Millisecond); got > 1 {
+			z.Errorf("got %d attempts, want only the first", got)
 		}
 	})
 }

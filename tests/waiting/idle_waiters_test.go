@@ -272,20 +272,21 @@ func writeCount(z *fixture.Env) int {
 }
 
 // A client waits for 200 locks with long holds, and checks each every 5 s. It batches at
-// least 50 checks in a request, and only every third check of an entry writes to Redis.
+// least 50 checks in a request. Only 16 have an entry, and only every third check of an entry
+// writes to Redis.
 func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const names = 200
 		z := fixture.New(t, fixture.WithoutClientInfo)
 		z.WaitForJobs(z.Client, names)
-		time.Sleep(10 * time.Second)
+		time.Sleep(11 * time.Second)
 		before := writeCount(z)
 		if got := requestsDuring(z, 30*time.Second); got > 6*names/50 {
 			t.Errorf("got %d requests for 6 checks of %d names, want at least 50 checks in each", got, names)
 		}
 		// Two renewals of each entry, with the TTLs of its two keys.
-		if got, want := writeCount(z)-before, 2*3*names; got > want {
+		if got, want := writeCount(z)-before, 2*3*16; got > want {
 			t.Errorf("got %d writes in 30 s, want at most %d", got, want)
 		}
 	})

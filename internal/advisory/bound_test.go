@@ -1,0 +1,53 @@
+package advisory
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestABacklogNeedsRecentDelaysAtManyLocks(t *testing.T) {
+	for name, test := range map[string]struct {
+		locks      int
+		delay, gap time.Duration
+		want       bool
+	}{
+		"many locks":     {BacklogNames, time.Second, 0, true},
+		"few locks":      {BacklogNames - 1, time.Second, 0, false},
+		"prompt replies": {100, minDelay, 0, false},
+		"rare delays":    {100, time.Second, time.Second, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var b Bound
+			for i := range 100 {
+				time.Sleep(test.gap)
+				b.RecordRefusal(fmt.Sprint(i%test.locks), test.delay)
+			}
+			if got, pause := b.HasBacklog(), b.Pause(time.Minute); got != test.want || (pause > 0) != test.want || pause > maxPause {
+				t.Errorf("%s: got a backlog: %t, and a pause of %v, want %t", name, got, pause, test.want)
+			}
+			time.Sleep(maxPause + contendedFor)
+			if b.HasBacklog() {
+				t.Errorf("%s: got a lasting backlog, want it to end", name)
+			}
+		})
+	}
+}
+
+func TestAFreedSlotAdmitsAnotherStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b Bound
+		standbys := make([]Standing, maxSlots+1)
+		for i := range standbys {
+			standbys[i] = NewStanding()
+			if got, want := b.Admit(&standbys[i]), i < maxSlots; got != want {
+				t.Fatalf("standby %d: got %t, want %t", i, got, want)
+			}
+		}
+		b.FreeSlot(&standbys[0])
+		if !b.Admit(&standbys[maxSlots]) {
+			t.Error("got no slot, want the one that was freed")
+		}
+	})
+}

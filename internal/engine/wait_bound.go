@@ -1,0 +1,97 @@
+package engine
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/waitline"
+)
+
+// This file applies advisory.Bound, which explains when a waiter has no entry in the
+// advisory queue.
+
+// standbyWait is how much of its wait a standby has left at least.
+const standbyWait = 30 * time.Second
+
+// isStandby reports whether the caller can afford to lose a few turns. At a semaphore or a
+// read/write lock it cannot, because its entry also reserves capacity.
+func (w *localWaiter) isStandby() bool {
+	a := w.a
+	if a.lock.traits.ReadWrite != nil || a.lock.resource.Sharing == holding.Counted || a.waitOptions.KeepsOthers {
+		return false
+	}
+	deadline, limited := a.waitCtx.Deadline()
+	return !limited || time.Until(deadline) > standbyWait
+}
+
+// mayStartQueue reports whether the head gets an entry even if its lock has no queue.
+func (w *localWaiter) mayStartQueue() bool {
+	return !w.isStandby() || w.a.engine.bound.Admit(&w.head().standing)
+}
+
+// heedsBacklog reports whether the rules for a backlog apply to the call. A large multi lock
+// would look like a backlog by itself, and one that keeps members must not be delayed.
+func (a *acquisition) heedsBacklog() bool {
+	return !a.manyMembers && !a.waitOptions.KeepsOthers && !a.singleAttempt && !a.lock.resource.Fair
+}
+
+func (a *acquisition) inBacklog() bool { return a.engine.bound.HasBacklog() && a.heedsBacklog() }
+
+// InBacklog reports whether the claim must avoid all work that merely orders the waiters.
+func (c *Claim) InBacklog() bool { return c.a.inBacklog() }
+
+// recordDelay records that the attempt which was sent at the given time found the lock busy.
+// It returns how long a waiter without an entry pauses.
+func (a *acquisition) recordDelay(sent time.Time) (pause time.Duration) {
+	if !a.heedsBacklog() {
+		return 0
+	}
+	key := a.lock.resource.Key
+	delay, lasting := a.backend.Sender.Delay(key, sent)
+	a.engine.bound.RecordRefusal(key, delay)
+	return a.engine.bound.Pause(lasting)
+}
+
+// pause sleeps if the claim was refused in a backlog. It leaves time for another attempt.
+func (c *Claim) pause() {
+	if a := c.a; a.inBacklog() && time.Now().Before(c.pausedUntil) {
+		a.backend.Sleep(a.waitCtx, min(time.Until(c.pausedUntil), a.untilLate(0)), a.backend.Closed)
+	}
+}
+
+// enterUnqueued makes a head without an entry wait after the given reply.
+func (w *localWaiter) enterUnqueued(reply AcquireReply, pause time.Duration) {
+	switch {
+	case pause > 0:
+		w.head().retryAt = time.Now().Add(reply.RetryAfter)
+		w.enter(pausing, min(pause, reply.RetryAfter))
+	case reply.Reason == Held && !w.mayStartQueue():
+		w.enter(standingBy, reply.RetryAfter)
+	default:
+		w.enter(watching, reply.RetryAfter)
+	}
+}
+
+// leaveIfIdle makes a resting head give up its entry if the bound requires that. lease is
+// what is left of the holder's.
+func (w *localWaiter) leaveIfIdle(lease time.Duration) {
+	if h := w.head(); h.state == resting && lease > 0 && w.isStandby() && w.a.engine.bound.MustLeave(&h.standing) {
+		w.returnTicket()
+		w.closeOwn()
+		w.enter(standingBy, lease)
+	}
+}
+
+// handleLease handles the reply to the check of a head that has no entry. The head makes an
+// attempt unless the lock is still held and it still may not start a queue.
+func (w *localWaiter) handleLease(reply script.Reply) {
+	lock, err := DecodeAcquire(reply)
+	if err != nil || lock.Reason != Held || w.mayStartQueue() {
+		w.enter(ready, 0)
+		return
+	}
+	refusal := waitline.Refusal{LeaseEnd: time.Now().Add(lock.RetryAfter)}
+	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, refusal, nil)
+	w.enter(standingBy, lock.RetryAfter)
+}

@@ -1,0 +1,22 @@
+# The bound on advisory queues.
+
+mutate "bound: queues in a backlog" TestQueuesReturnAfterABacklog internal/engine/wait_advisory.go \
+	'!a.inBacklog() && ' ''
+mutate "bound: no pause" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
+	'rand.N(longestPause(delay))' '0 * rand.N(delay)'
+mutate "bound: a hot lock is a backlog" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
+	'r.key == key || ' ''
+mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/script/latency.go \
+	'return took - 2*l.fastest,' 'return took,'
+mutate "bound: a pause after a single stall" TestAStallOfAnIdleRedisMakesNoWaiterPause internal/engine/wait_bound.go \
+	'Pause(lasting)' 'Pause(max(delay, lasting))'
+mutate "bound: every standby starts a queue" TestAMassTakeoverIsCheapTwiceInARow internal/advisory/ops.go \
+	'acquire, "join", w' 'acquire, "acquire", w'
+mutate "bound: idle standbys keep their entries" TestIdleStandbysShareRequestsAndRarelyWrite internal/engine/wait_advisory.go \
+	'w.leaveIfIdle(lock.RetryAfter)' ''
+mutate "bound: a takeover is a backlog" TestALockBesideStandbysTakesTurnsAfterATakeover internal/advisory/bound.go \
+	'!s.wasIdle && ' ''
+mutate "bound: a standby loses every race" TestALockBesideStandbysTakesTurnsAfterATakeover internal/advisory/bound.go \
+	' || !idle && s.releases > maxRaces' ''
+mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFreedWithoutAMessage internal/advisory/lease.lua \
+	"redis.call('PTTL', KEYS[1])" 30000

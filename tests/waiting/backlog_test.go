@@ -1,0 +1,78 @@
+package waiting
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// These tests cover what is not a backlog. Package progress tests the recovery from one.
+
+// holdJobs locks the first n jobs with another client, and lets z.Client measure its latency.
+func holdJobs(z *fixture.Env, n int) (holds []holdfast.Hold) {
+	other := z.DirectClient()
+	for i := range n {
+		holds = append(holds, z.MustLock(other.RLock(fixture.JobName(i))))
+		z.MustUnlock(z.MustLock(z.Lock))
+	}
+	return holds
+}
+
+func awaitJobs(z *fixture.Env, n int) (waiters []*fixture.Waiter) {
+	for i := range n {
+		waiters = append(waiters, z.StartAcquire(z.Client.RLock(fixture.JobName(i)).Lock, holdfast.WithWait(20*time.Second)))
+	}
+	return waiters
+}
+
+func TestADistantRedisKeepsItsQueues(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Client = z.DistantClient(40 * time.Millisecond)
+		z.Lock = z.Client.RLock("orders")
+		holdJobs(z, 50)
+		awaitJobs(z, 50)
+		time.Sleep(time.Second)
+		if got := queueCount(z); got != 50 {
+			z.Errorf("got %d queues, want 50", got)
+		}
+	})
+}
+
+func TestAStallOfAnIdleRedisMakesNoWaiterPause(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		holds := holdJobs(z, 50)
+		if err := z.Server.Pause(); err != nil {
+			z.Fatal(err)
+		}
+		waiters := awaitJobs(z, 50)
+		time.Sleep(time.Second)
+		if err := z.Server.Resume(); err != nil {
+			z.Fatal(err)
+		}
+		time.Sleep(50 * time.Millisecond)
+		for i, h := range holds {
+			start := time.Now()
+			z.MustUnlock(h)
+			z.AcquiresWithin(10*time.Millisecond, start, waiters[i])
+		}
+	})
+}
+
+func TestQueuesReturnAfterABacklog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		holdJobs(z, 50)
+		server := limitCapacity(z, time.Millisecond)
+		awaitJobs(z, 50)
+		time.Sleep(time.Second)
+		if got := queueCount(z); got > 16 {
+			z.Errorf("in the backlog: got %d queues, want at most 16", got)
+		}
+		server.SetServiceTime(0)
+		time.Sleep(10 * time.Second)
+		if got := queueCount(z); got != 50 {
+			z.Errorf("after it: got %d queues, want 50", got)
+		}
+	})
+}
