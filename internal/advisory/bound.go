@@ -17,11 +17,11 @@ import (
 // arrival in two cases.
 //
 // It has a backlog while Redis is slow to refuse it BacklogNames different locks. Its
-// waiters then bypass the queues, as Redisson's do. A release would now cause an attempt
-// by every client, so a waiter that is refused also pauses, in proportion to Redis's delay.
-// Repeated attempts thus use little more than the capacity that is left. A count of names
-// alone would not do: 64 clients can saturate Redis with a few queues each, whereas a
-// large Redis serves many more in order.
+// waiters then bypass the queues, as Redisson's do, on each server that is still slow. A
+// release would now cause an attempt by every client, so a waiter that is refused also
+// pauses, in proportion to Redis's delay. Repeated attempts thus use little more than the
+// capacity that is left. A count of names alone would not do: 64 clients can saturate Redis
+// with a few queues each, whereas a large Redis serves many more in order.
 //
 // A standby, which is a waiter in no hurry, needs a slot to start a queue. Without one, it
 // joins a queue that exists, and otherwise only reads the lease and races for each release.
@@ -41,9 +41,9 @@ type Bound struct {
 const (
 	// BacklogNames is how many locks with a delayed refusal make a backlog.
 	BacklogNames = 8
-	// Shorter delays than minDelay are noise. A pause lasts at most pausePerDelay times the
-	// excess, and at most maxPause.
-	minDelay      = 10 * time.Millisecond
+	// MinDelay is the longest delay that is ignored. A pause lasts at most pausePerDelay times
+	// the excess, and at most maxPause.
+	MinDelay      = 10 * time.Millisecond
 	pausePerDelay = 32
 	maxPause      = 1600 * time.Millisecond
 
@@ -59,7 +59,7 @@ type refusal struct {
 
 // RecordRefusal records a "busy" reply that Redis has delayed by the given time.
 func (b *Bound) RecordRefusal(key string, delay time.Duration) {
-	if delay <= minDelay {
+	if delay <= MinDelay {
 		return
 	}
 	b.mu.Lock()
@@ -74,7 +74,7 @@ func (b *Bound) RecordRefusal(key string, delay time.Duration) {
 	}
 }
 
-// HasBacklog reports whether the client's waiters must bypass the queues.
+// HasBacklog reports whether many locks have recently had a delayed refusal.
 func (b *Bound) HasBacklog() bool {
 	until := b.backlogUntil.Load()
 	return until != nil && time.Now().Before(*until)
@@ -82,14 +82,14 @@ func (b *Bound) HasBacklog() bool {
 
 // Pause returns how long a waiter pauses after a refusal, given Redis's current delay.
 func (b *Bound) Pause(delay time.Duration) time.Duration {
-	if delay <= minDelay || !b.HasBacklog() {
+	if delay <= MinDelay || !b.HasBacklog() {
 		return 0
 	}
 	return rand.N(longestPause(delay))
 }
 
 func longestPause(delay time.Duration) time.Duration {
-	return min(pausePerDelay*(delay-minDelay), maxPause)
+	return min(pausePerDelay*(delay-MinDelay), maxPause)
 }
 
 // A Standing is what a [Bound] knows about the head of one local wait queue. It is not safe

@@ -15,7 +15,7 @@ func TestABacklogNeedsRecentDelaysAtManyLocks(t *testing.T) {
 	}{
 		"many locks":     {BacklogNames, time.Second, 0, true},
 		"few locks":      {BacklogNames - 1, time.Second, 0, false},
-		"prompt replies": {100, minDelay, 0, false},
+		"prompt replies": {100, MinDelay, 0, false},
 		"rare delays":    {100, time.Second, time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -49,5 +49,23 @@ func TestAFreedSlotAdmitsAnotherStandby(t *testing.T) {
 		if !b.Admit(&standbys[maxSlots]) {
 			t.Error("got no slot, want the one that was freed")
 		}
+	})
+}
+
+func TestOnlyNewHeadsAndRepeatedLosersAreActive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewStanding()
+		want := func(when string, active bool) {
+			if got := s.IsActive(); got != active {
+				t.Errorf("%s: got %t, want %t", when, got, active)
+			}
+		}
+		want("new", true)
+		time.Sleep(RestInterval)
+		want("idle", false)
+		s.RecordRelease()
+		want("after a takeover", false)
+		s.RecordRelease()
+		want("after another release", true)
 	})
 }

@@ -3,6 +3,7 @@ package engine
 import (
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
@@ -36,7 +37,10 @@ func (a *acquisition) heedsBacklog() bool {
 	return !a.manyMembers && !a.waitOptions.KeepsOthers && !a.singleAttempt && !a.lock.resource.Fair
 }
 
-func (a *acquisition) inBacklog() bool { return a.engine.bound.HasBacklog() && a.heedsBacklog() }
+// inBacklog reports whether the client has a backlog, and the lock's server is still slow.
+func (a *acquisition) inBacklog() bool {
+	return a.engine.bound.HasBacklog() && a.heedsBacklog() && a.backend.Sender.RecentDelay(a.lock.resource.Key) > advisory.MinDelay
+}
 
 // InBacklog reports whether the claim must avoid all work that merely orders the waiters.
 func (c *Claim) InBacklog() bool { return c.a.inBacklog() }

@@ -128,7 +128,7 @@ func (w *localWaiter) beginAttempt() {
 	for _, sub := range [...]*pubsub.Subscription{h.shared, h.own} {
 		select {
 		case <-wakeOf(sub):
-			h.noteMessage(sub.Payload())
+			h.noteMessage(sub, sub.Payload())
 		default:
 		}
 	}
@@ -157,9 +157,11 @@ func (w *localWaiter) updateTimeliness() time.Duration {
 // noteMessage records that a message, as opposed to a confirmation, has woken the head.
 // The lock is then changing hands, so further messages are likely. A waiter that rested
 // now would make an attempt for each of them.
-func (h *head) noteMessage(payload string) {
+func (h *head) noteMessage(sub *pubsub.Subscription, payload string) {
 	if payload != "" {
 		h.restIf = advisory.NeverRest
+	}
+	if payload != "" && sub == h.shared {
 		h.standing.RecordRelease()
 	}
 }
@@ -230,7 +232,7 @@ func (w *localWaiter) handleWakeUp(sub, other *pubsub.Subscription) error {
 		return nil // one attempt after the other confirmation covers both
 	}
 	w.a.span.Event(tracing.EventWakeUp)
-	h.noteMessage(payload)
+	h.noteMessage(sub, payload)
 	w.enter(ready, 0)
 	return w.handleRefusals()
 }

@@ -75,6 +75,14 @@ func (s *Sender) Delay(key string, sent time.Time) (delay, lasting time.Duration
 	return took - 2*l.fastest, min(took, sample(1), sample(2)) - 2*l.fastest
 }
 
+// RecentDelay returns the longest Delay among the samples of key's server.
+func (s *Sender) RecentDelay(key string) time.Duration {
+	p := s.acquirePool(key)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Max(p.latency.samples[:]) - 2*p.latency.fastest
+}
+
 // acquirePool returns the pool that sends the acquires of key.
 func (s *Sender) acquirePool(key string) *workerPool {
 	if s.Confirmer.Enabled() {

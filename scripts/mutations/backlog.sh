@@ -8,14 +8,16 @@ mutate "bound: a hot lock is a backlog" TestABacklogNeedsRecentDelaysAtManyLocks
 	'r.key == key || ' ''
 mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/script/latency.go \
 	'return took - 2*l.fastest,' 'return took,'
-mutate "bound: a pause after a single stall" TestAStallOfAnIdleRedisMakesNoWaiterPause internal/engine/wait_bound.go \
+mutate "bound: a pause after a single stall" TestAStallOfAnIdleRedisHardlyAffectsWaiters internal/engine/wait_bound.go \
 	'Pause(lasting)' 'Pause(max(delay, lasting))'
 mutate "bound: every standby starts a queue" TestAMassTakeoverIsCheapTwiceInARow internal/advisory/ops.go \
 	'acquire, "join", w' 'acquire, "acquire", w'
 mutate "bound: idle standbys keep their entries" TestIdleStandbysShareRequestsAndRarelyWrite internal/engine/wait_advisory.go \
 	'w.leaveIfIdle(lock.RetryAfter)' ''
-mutate "bound: a takeover is a backlog" TestALockBesideStandbysTakesTurnsAfterATakeover internal/advisory/bound.go \
+mutate "bound: a takeover is a backlog" TestOnlyNewHeadsAndRepeatedLosersAreActive internal/advisory/bound.go \
 	'!s.wasIdle && ' ''
+mutate "bound: no queues on a server that has caught up" TestAStallOfAnIdleRedisHardlyAffectsWaiters internal/engine/wait_bound.go \
+	'> advisory.MinDelay' '> -advisory.MinDelay'
 mutate "bound: a standby loses every race" TestALockBesideStandbysTakesTurnsAfterATakeover internal/advisory/bound.go \
 	' || !idle && s.releases > maxRaces' ''
 mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFreedWithoutAMessage internal/advisory/lease.lua \

@@ -40,7 +40,7 @@ func TestADistantRedisKeepsItsQueues(t *testing.T) {
 	})
 }
 
-func TestAStallOfAnIdleRedisMakesNoWaiterPause(t *testing.T) {
+func TestAStallOfAnIdleRedisHardlyAffectsWaiters(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		holds := holdJobs(z, 50)
 		if err := z.Server.Pause(); err != nil {
@@ -56,6 +56,11 @@ func TestAStallOfAnIdleRedisMakesNoWaiterPause(t *testing.T) {
 			start := time.Now()
 			z.MustUnlock(h)
 			z.AcquiresWithin(10*time.Millisecond, start, waiters[i])
+		}
+		z.MustLock(z.Other)
+		z.StartAcquire(z.Lock.Lock)
+		if time.Sleep(10 * time.Millisecond); z.QueueLength() != 1 {
+			z.Error("got no queue for a new waiter, want one")
 		}
 	})
 }

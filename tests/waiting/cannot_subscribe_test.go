@@ -159,7 +159,14 @@ func TestAWaiterThatCannotSubscribeNoticesARelease(t *testing.T) {
 	})
 }
 
-// refusalsDuring returns how many attempts find a plain lock busy in d.
+// scriptsOnQueues returns how many attempts and checks of queued waiters Redis runs in d.
+func scriptsOnQueues(z *fixture.Env, d time.Duration) int {
+	before := z.CommandCount("time")
+	time.Sleep(d)
+	return z.CommandCount("time") - before
+}
+
+// refusalsDuring also counts the attempts of standbys that have no entry in a queue.
 func refusalsDuring(z *fixture.Env, d time.Duration) int {
 	before := z.CommandCount("hdel")
 	time.Sleep(d)
@@ -201,13 +208,13 @@ func TestALongWaitPollsEverySecondUntilItCanSubscribe(t *testing.T) {
 		z.WaitForJobs(c.Client, 1)
 		time.Sleep(20 * time.Second)
 		// Each of its two subscriptions may cause an attempt.
-		if got := refusalsDuring(z, 10*time.Second); got < 9 || got > 24 {
+		if got := scriptsOnQueues(z, 10*time.Second); got < 9 || got > 24 {
 			z.Errorf("got %d attempts in 10s, want 9 to 24", got)
 		}
 		c.broken.Store(false)
 		time.Sleep(2 * time.Second)
-		if got := refusalsDuring(z, 10*time.Second); got > 4 {
-			z.Errorf("after subscribing: got %d attempts in 10s, want at most 4", got)
+		if got := scriptsOnQueues(z, 10*time.Second); got > 4 {
+			z.Errorf("after subscribing: got %d attempts and checks in 10s, want at most 4", got)
 		}
 	})
 }
@@ -221,8 +228,8 @@ func TestASlowConfirmationOnAWorkingConnectionCausesNoPolling(t *testing.T) {
 		briefHold()
 		z.Proxy.OnNext("SUBSCRIBE", faultproxy.DelayReply(2*time.Second))
 		z.StartAcquire(c.RLock("orders").Lock)
-		if got := refusalsDuring(z, 1900*time.Millisecond); got > 1 {
-			z.Errorf("got %d attempts, want only the first", got)
+		if got := scriptsOnQueues(z, 1900*time.Millisecond); got > 0 {
+			z.Errorf("got %d further attempts, want none", got)
 		}
 	})
 }
