@@ -25,6 +25,8 @@
 // semaphore checks for a queue (see [Guard]). So does every waiting acquire on a cluster
 // without sharded channels, where a release sees only its own node's subscribers.
 //
+// A client that waits for many names does not use a queue for each; see [Bound].
+//
 // # Following and resting
 //
 // Every release still publishes on the lock's shared channel, for Redisson and older
@@ -79,8 +81,8 @@
 //
 // # Bound on overtaking
 //
-// A waiter is queued after two failed attempts. From then on, a later call can overtake
-// it only in these cases:
+// A waiter is queued after two failed attempts, unless its client's [Bound] prevents that.
+// From then on, a later call can overtake it only in these cases:
 //
 //   - The later call's client does not know that the lock is contended, and its attempt
 //     arrives between a release and the waiter's attempt. That client learns of the
@@ -105,7 +107,7 @@
 //     when it responds.
 //   - The later call bypasses the queue. Single attempts, polling waiters, Redisson and
 //     clients of stored formats 1 and 2 do, and they race the head. A multi or quorum lock
-//     does for the members that it is not waiting for.
+//     does for the members that it is not waiting for, and any call does in a backlog.
 //
 // Because only a client's first waiter is queued, clients near Redis get more turns than
 // distant ones on a semaphore with many callers per client.
