@@ -16,9 +16,9 @@ import (
 // are never free at once earn none.
 //
 // So that the success of others cannot starve a call, it takes no more turns than its
-// rivals could earn. Those are the client's other waiting calls that need the same
-// member. Calls of at most half its size do not count, because they succeed far more
-// easily.
+// rivals could earn. Those are the client's other waiting calls that need a member which
+// it might keep idle. Only calls of a similar size count, because the others have very
+// different chances of using a turn.
 
 // turnsPerCall is how many spare turns a call earns. They are divided among its members,
 // rounding up.
@@ -70,14 +70,20 @@ func (w *waitingCalls) remove(key string, size, earned int) {
 	w.byKey[key] = r
 }
 
-// spend takes a spare turn for a call that has been added and has had the given number of
-// turns. It reports whether the call got one.
-func (w *waitingCalls) spend(key string, size, turns int) bool {
+// rivals returns the number of rivals at key of a call that has been added.
+func (w *waitingCalls) rivals(key string, size int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := w.byKey[key]
-	rivals := len(r.sizes) - r.upTo(size/2) - 1
-	if r.spareTurns == 0 || turns >= turnsPerCall*rivals {
+	return r.upTo(2*size) - r.upTo(size/2) - 1
+}
+
+// spend takes a spare turn at key, and reports whether there was one.
+func (w *waitingCalls) spend(key string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := w.byKey[key]
+	if r.spareTurns == 0 {
 		return false
 	}
 	r.spareTurns--
@@ -122,6 +128,10 @@ func (a *acquisition) spendSpareTurn(blocker *member) bool {
 	if blocker.claim.InBacklog() && a.turns < turnsInBacklog {
 		return true
 	}
+	hasEnoughRivals := func(m *member) bool {
+		calls, key := m.waitingCalls()
+		return m != blocker && a.turns < turnsPerCall*calls.rivals(key, len(a.members))
+	}
 	calls, key := blocker.waitingCalls()
-	return calls.spend(key, len(a.members), a.turns)
+	return slices.ContainsFunc(a.singles, hasEnoughRivals) && calls.spend(key)
 }

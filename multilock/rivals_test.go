@@ -10,11 +10,8 @@ func TestSpareTurnsAreLimitedAndEndWithTheLastCall(t *testing.T) {
 		w.add("a", 2)
 		w.remove("a", 2, turnsPerCall)
 	}
-	if w.spend("a", 2, turnsPerCall) {
-		t.Error("got more turns than one rival can earn, want the call to collect")
-	}
 	spent := 0
-	for spent < 100 && w.spend("a", 2, 1) {
+	for spent < 100 && w.spend("a") {
 		spent++
 	}
 	if spent != 2*turnsPerCall {
@@ -23,5 +20,15 @@ func TestSpareTurnsAreLimitedAndEndWithTheLastCall(t *testing.T) {
 	w.remove("a", 3, turnsPerCall)
 	if w.remove("a", 2, turnsPerCall); w.byKey != nil {
 		t.Errorf("got %v after the last call, want nil", w.byKey)
+	}
+}
+
+func TestRivalsHaveASimilarSize(t *testing.T) {
+	var w waitingCalls
+	for _, size := range []int{9, 2, 4, 8, 3} {
+		w.add("a", size)
+	}
+	if got := w.rivals("a", 4); got != 2 {
+		t.Errorf("got %d rivals, want the calls with 3 and 8 members", got)
 	}
 }

@@ -6,7 +6,8 @@ mutate "a multi lock always collects" TestTransfersBetweenRandomAccountsRunConcu
 mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \
 	" && !a.spendSpareTurn(blocker)" ""
 mutate "rivals take turns that they have not earned" TestRivalMultiLocksAmongBusyMembersStillCollect multilock/rivals.go \
-	"r.spareTurns == 0 || " ""
+	"r.spareTurns == 0" "false"
+mutate "batches are rivals of a small multi lock" TestRivalsHaveASimilarSize multilock/rivals.go "r.upTo(2*size)" "len(r.sizes)"
 mutate "small multi locks are rivals of a batch" TestABatchCollectsAmongItsClientsSmallMultiLocks multilock/rivals.go \
 	" - r.upTo(size/2)" ""
 mutate "rivals save up turns without limit" TestSpareTurnsAreLimitedAndEndWithTheLastCall multilock/rivals.go \
