@@ -17,16 +17,19 @@ import (
 // arrival in two cases.
 //
 // It has a backlog while Redis is slow to refuse it BacklogNames different locks. Its
-// waiters then bypass the queues, as Redisson's do, on each server that is still slow. A
-// release would now cause an attempt by every client, so a waiter that is refused also
-// pauses, in proportion to Redis's delay. Repeated attempts thus use little more than the
-// capacity that is left. A count of names alone would not do: 64 clients can saturate Redis
-// with a few queues each, whereas a large Redis serves many more in order.
+// waiters then start no queues on a server that is still slow. They join those that exist, or
+// a client that is slower than the others would starve. If the delay is severe, they bypass
+// those too, as Redisson's do, so that the queues dissolve.
+//
+// Without a queue, a release causes an attempt by every client. A waiter that is refused in a
+// backlog therefore pauses in proportion to Redis's delay, so that repeated attempts use little
+// more than the capacity that is left. A count of names could not replace the delay: 64 clients
+// can saturate Redis with a few queues each, whereas a large Redis serves many more in order.
 //
 // A standby, which is a waiter in no hurry, needs a slot to start a queue. Without one, it
 // joins a queue that exists, and otherwise only reads the lease and races for each release.
 // Idle standbys give up all but half of the slots, which leaves the others for locks that
-// change hands. A standby that keeps losing starts a queue in any case.
+// change hands. There are more slots for standbys that keep losing.
 //
 // Exclusion does not depend on a Bound. It decides only when a waiter runs the lock type's
 // unchanged script, and whether the queue wraps that.
@@ -47,8 +50,12 @@ const (
 	pausePerDelay = 32
 	maxPause      = 1600 * time.Millisecond
 
+	// SevereDelay is the longest delay at which a backlog's waiters join queues.
+	SevereDelay = 50 * time.Millisecond
+
 	maxSlots = 32
-	maxRaces = 2 // releases in quick succession after which a standby needs no slot
+	// A standby that has lost maxRaces times has a higher limit.
+	maxRaces, maxSlotsForLosers = 2, 512
 )
 
 // A refusal is a "busy" reply, which counts toward a backlog until the given time.
@@ -97,7 +104,7 @@ func longestPause(delay time.Duration) time.Duration {
 type Standing struct {
 	activeAt time.Time // when it arrived or last saw a release
 	wasIdle  bool      // before that release
-	releases int       // since it was last idle
+	releases int       // that it has seen
 	hasSlot  bool
 }
 
@@ -108,9 +115,7 @@ func (s *Standing) isIdle() bool { return time.Since(s.activeAt) >= RestInterval
 
 // RecordRelease records that a message has woken the head.
 func (s *Standing) RecordRelease() {
-	if s.wasIdle = s.isIdle(); s.wasIdle {
-		s.releases = 0
-	}
+	s.wasIdle = s.isIdle()
 	s.releases++
 	s.activeAt = time.Now()
 }
@@ -122,8 +127,11 @@ func (s *Standing) IsActive() bool { return !s.wasIdle && !s.isIdle() }
 // Admit reports whether a standby may start a queue, or stay in one if it is idle. It takes or
 // frees the standby's slot accordingly.
 func (b *Bound) Admit(s *Standing) bool {
-	limit, idle := maxSlots, s.isIdle()
-	if idle {
+	limit := maxSlots
+	if s.releases > maxRaces {
+		limit = maxSlotsForLosers
+	}
+	if s.isIdle() {
 		limit /= 2
 	}
 	b.mu.Lock()
@@ -133,7 +141,7 @@ func (b *Bound) Admit(s *Standing) bool {
 		s.hasSlot = true
 		b.slots++
 	}
-	return s.hasSlot || !idle && s.releases > maxRaces
+	return s.hasSlot
 }
 
 // MustLeave reports whether a standby that has an entry must give it up.

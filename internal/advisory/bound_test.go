@@ -69,3 +69,21 @@ func TestOnlyNewHeadsAndRepeatedLosersAreActive(t *testing.T) {
 		want("after another release", true)
 	})
 }
+
+func TestAStandbyThatKeepsLosingGetsASlotHoweverLongTheHolds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b Bound
+		for range maxSlots {
+			other := NewStanding()
+			b.Admit(&other)
+		}
+		s := NewStanding()
+		for lost := range maxRaces + 2 {
+			s.RecordRelease()
+			time.Sleep(time.Hour)
+			if got, want := b.Admit(&s), lost >= maxRaces; got != want {
+				t.Errorf("release %d: got %t, want %t", lost+1, got, want)
+			}
+		}
+	})
+}

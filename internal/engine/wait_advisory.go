@@ -116,10 +116,10 @@ func (w *localWaiter) returnTicket() {
 
 // mayUseAdvisory reports whether the call may join the advisory queue. A writer that wants
 // to read does not, nor does a reader that overtakes a writer, because the waiters ahead of
-// it would be waiting for its own holds. In a backlog, no call does.
+// it would be waiting for its own holds. In a severe backlog, no call does.
 func (w *localWaiter) mayUseAdvisory() bool {
 	a := w.a
-	return !a.inBacklog() && !a.watch.overtakes() && a.engine.Client.Advisory.Usable(a.lock.resource.Key) &&
+	return !a.bypassesQueue() && !a.watch.overtakes() && a.engine.Client.Advisory.Usable(a.lock.resource.Key) &&
 		(a.lock.traits.ReadWrite == nil || a.oppositeOwner() == nil)
 }
 

@@ -27,8 +27,11 @@ func (w *localWaiter) isStandby() bool {
 }
 
 // mayStartQueue reports whether the head gets an entry even if its lock has no queue.
-func (w *localWaiter) mayStartQueue() bool {
-	return !w.isStandby() || w.a.engine.bound.Admit(&w.head().standing)
+func (w *localWaiter) mayStartQueue() bool { return !w.a.inBacklog() && !w.lacksSlot() }
+
+// lacksSlot reports whether the head is a standby for which the bound has no room.
+func (w *localWaiter) lacksSlot() bool {
+	return w.isStandby() && !w.a.engine.bound.Admit(&w.head().standing)
 }
 
 // heedsBacklog reports whether the rules for a backlog apply to the call. A large multi lock
@@ -37,10 +40,16 @@ func (a *acquisition) heedsBacklog() bool {
 	return !a.manyMembers && !a.waitOptions.KeepsOthers && !a.singleAttempt && !a.lock.resource.Fair
 }
 
-// inBacklog reports whether the client has a backlog, and the lock's server is still slow.
-func (a *acquisition) inBacklog() bool {
-	return a.engine.bound.HasBacklog() && a.heedsBacklog() && a.backend.Sender.RecentDelay(a.lock.resource.Key) > advisory.MinDelay
+// backlogDelay returns the recent delay of the lock's server, or 0 without a backlog.
+func (a *acquisition) backlogDelay() time.Duration {
+	if !a.engine.bound.HasBacklog() || !a.heedsBacklog() {
+		return 0
+	}
+	return a.backend.Sender.RecentDelay(a.lock.resource.Key)
 }
+
+func (a *acquisition) inBacklog() bool     { return a.backlogDelay() > advisory.MinDelay }
+func (a *acquisition) bypassesQueue() bool { return a.backlogDelay() > advisory.SevereDelay }
 
 // InBacklog reports whether the claim must avoid all work that merely orders the waiters.
 func (c *Claim) InBacklog() bool { return c.a.inBacklog() }
@@ -70,7 +79,7 @@ func (w *localWaiter) enterUnqueued(reply AcquireReply, pause time.Duration) {
 	case pause > 0:
 		w.head().retryAt = time.Now().Add(reply.RetryAfter)
 		w.enter(pausing, min(pause, reply.RetryAfter))
-	case reply.Reason == Held && !w.mayStartQueue():
+	case reply.Reason == Held && w.lacksSlot():
 		w.enter(standingBy, reply.RetryAfter)
 	default:
 		w.enter(watching, reply.RetryAfter)
@@ -88,10 +97,10 @@ func (w *localWaiter) leaveIfIdle(lease time.Duration) {
 }
 
 // handleLease handles the reply to the check of a head that has no entry. The head makes an
-// attempt unless the lock is still held and it still may not start a queue.
+// attempt unless the lock is still held and it still has no slot.
 func (w *localWaiter) handleLease(reply script.Reply) {
 	lock, err := DecodeAcquire(reply)
-	if err != nil || lock.Reason != Held || w.mayStartQueue() {
+	if err != nil || lock.Reason != Held || !w.lacksSlot() {
 		w.enter(ready, 0)
 		return
 	}

@@ -119,7 +119,7 @@ func (w *localWaiter) beginAttempt() {
 	}
 	h := w.head()
 	w.enter(ready, 0)
-	if h.ticket != nil && !h.ticket.stored && a.inBacklog() {
+	if h.ticket != nil && !h.ticket.stored && a.bypassesQueue() {
 		w.returnTicket()
 	}
 	if h.shared != nil || h.own != nil {
@@ -274,7 +274,7 @@ func (w *localWaiter) subscribe() error {
 		return nil
 	}
 	needsShared := h.shared == nil && h.state != following && h.state != promoted
-	needsOwn := h.own == nil && h.ticket != nil && h.state != standingBy
+	needsOwn := h.own == nil && h.ticket != nil && (h.ticket.stored || w.mayStartQueue())
 	if needsShared {
 		h.shared = a.backend.PubSub.SubscribeSince(a.lock.traits.Driver.Channel(a.lock.resource.Key, ""), h.events)
 	}

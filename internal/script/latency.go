@@ -8,6 +8,9 @@ import (
 // maxRoundTrip is the upper bound of Sender.RoundTrip.
 const maxRoundTrip = 100 * time.Millisecond
 
+// networkJitter is the most by which round trips of the same distance are taken to differ.
+const networkJitter = 3 * time.Millisecond
+
 // A latency remembers how long a pool's recent round trips took.
 type latency struct {
 	// The latest round trips that did not overlap, so that a stall counts only once.
@@ -61,8 +64,8 @@ func (s *Sender) Latency(key string) time.Duration {
 }
 
 // Delay estimates how long an acquire of key, which has just completed, has waited behind
-// other work. An idle server needs up to two round trips, one of them for a free connection.
-// lasting is the part that the last two samples share, so a single stall does not count.
+// other work. lasting is the part that the last two samples share, so a single stall does
+// not count.
 func (s *Sender) Delay(key string, sent time.Time) (delay, lasting time.Duration) {
 	p := s.acquirePool(key)
 	p.mu.Lock()
@@ -72,7 +75,8 @@ func (s *Sender) Delay(key string, sent time.Time) (delay, lasting time.Duration
 		return 0, 0
 	}
 	sample := func(age int) time.Duration { return l.samples[max(l.sampled-age, 0)%len(l.samples)] }
-	return took - 2*l.fastest, min(took, sample(1), sample(2)) - 2*l.fastest
+	idle := l.whenIdle()
+	return took - idle, min(took, sample(1), sample(2)) - idle
 }
 
 // RecentDelay returns the longest Delay among the samples of key's server.
@@ -80,7 +84,18 @@ func (s *Sender) RecentDelay(key string) time.Duration {
 	p := s.acquirePool(key)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Max(p.latency.samples[:]) - 2*p.latency.fastest
+	return slices.Max(p.latency.samples[:]) - p.latency.whenIdle()
+}
+
+// whenIdle returns how long a reply may take without any load, which is twice the network's
+// round trip. Time in a queue fluctuates, so four samples that agree show a longer distance.
+func (l *latency) whenIdle() time.Duration {
+	samples := l.samples
+	slices.Sort(samples[:])
+	if samples[3]-samples[0] < min(samples[0]/16, networkJitter) {
+		return 2 * samples[0]
+	}
+	return 2 * l.fastest
 }
 
 // acquirePool returns the pool that sends the acquires of key.

@@ -1,13 +1,15 @@
 # The bound on advisory queues.
 
-mutate "bound: queues in a backlog" TestQueuesReturnAfterABacklog internal/engine/wait_advisory.go \
-	'!a.inBacklog() && ' ''
+mutate "bound: queues in a backlog" TestQueuesReturnAfterABacklog internal/advisory/bound.go \
+	'b.backlogUntil.Store(&until)' '_ = until'
 mutate "bound: no pause" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
 	'rand.N(longestPause(delay))' '0 * rand.N(delay)'
 mutate "bound: a hot lock is a backlog" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
 	'r.key == key || ' ''
 mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/script/latency.go \
-	'return took - 2*l.fastest,' 'return took,'
+	'return 2 * samples[0]' ''
+mutate "bound: a slow client bypasses the queue" TestAClientWithABacklogJoinsTheQueueOfOthers internal/engine/wait_bound.go \
+	'> advisory.SevereDelay' '> advisory.MinDelay'
 mutate "bound: a pause after a single stall" TestAStallOfAnIdleRedisHardlyAffectsWaiters internal/engine/wait_bound.go \
 	'Pause(lasting)' 'Pause(max(delay, lasting))'
 mutate "bound: every standby starts a queue" TestAMassTakeoverIsCheapTwiceInARow internal/advisory/ops.go \
@@ -17,8 +19,8 @@ mutate "bound: idle standbys keep their entries" TestIdleStandbysShareRequestsAn
 mutate "bound: a takeover is a backlog" TestOnlyNewHeadsAndRepeatedLosersAreActive internal/advisory/bound.go \
 	'!s.wasIdle && ' ''
 mutate "bound: no queues on a server that has caught up" TestAStallOfAnIdleRedisHardlyAffectsWaiters internal/engine/wait_bound.go \
-	'> advisory.MinDelay' '> -advisory.MinDelay'
+	'a.backend.Sender.RecentDelay(a.lock.resource.Key)' time.Second
 mutate "bound: a standby loses every race" TestALockBesideStandbysTakesTurnsAfterATakeover internal/advisory/bound.go \
-	' || !idle && s.releases > maxRaces' ''
+	'limit = maxSlotsForLosers' ''
 mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFreedWithoutAMessage internal/advisory/lease.lua \
 	"redis.call('PTTL', KEYS[1])" 30000

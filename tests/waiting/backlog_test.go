@@ -1,14 +1,18 @@
 package waiting
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// These tests cover what is not a backlog. Package progress tests the recovery from one.
+// These tests cover the limits of the rules for a backlog. Package progress tests the recovery.
 
 // holdJobs locks the first n jobs with another client, and lets z.Client measure its latency.
 func holdJobs(z *fixture.Env, n int) (holds []holdfast.Hold) {
@@ -29,8 +33,8 @@ func awaitJobs(z *fixture.Env, n int) (waiters []*fixture.Waiter) {
 
 func TestADistantRedisKeepsItsQueues(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		z.Client = z.DistantClient(40 * time.Millisecond)
-		z.Lock = z.Client.RLock("orders")
+		z.MustUnlock(z.MustLock(z.Lock))
+		z.Server.SetRoundTrip(40 * time.Millisecond) // as after a failover to another region
 		holdJobs(z, 50)
 		awaitJobs(z, 50)
 		time.Sleep(time.Second)
@@ -78,6 +82,34 @@ func TestQueuesReturnAfterABacklog(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if got := queueCount(z); got != 50 {
 			z.Errorf("after it: got %d queues, want 50", got)
+		}
+	})
+}
+
+func TestAClientWithABacklogJoinsTheQueueOfOthers(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		var slow atomic.Bool
+		var requests atomic.Int64
+		rdb := z.Dial(z.Server.Addr())
+		rdb.AddHook(redistest.Around(func(send func() error, _ ...redis.Cmder) error {
+			if slow.Load() {
+				time.Sleep(time.Duration(12+requests.Add(1)%13) * time.Millisecond)
+			}
+			return send()
+		}))
+		z.Client = z.NewClient(rdb)
+		z.Lock = z.Client.RLock("orders")
+		holdJobs(z, 20)
+		z.MustLock(z.Other)
+		z.Enqueue(z.Context(), z.DirectClient().RLock("orders").Lock)
+
+		slow.Store(true)
+		awaitJobs(z, 20)
+		time.Sleep(200 * time.Millisecond)
+		z.StartAcquire(z.Lock.Lock)
+		time.Sleep(time.Second)
+		if got := z.QueueLength(); got != 2 {
+			z.Errorf("got %d entries, want 2", got)
 		}
 	})
 }
