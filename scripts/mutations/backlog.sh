@@ -24,3 +24,5 @@ mutate "bound: a standby loses every race" TestALockBesideStandbysTakesTurnsAfte
 	'limit = maxSlotsForLosers' ''
 mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFreedWithoutAMessage internal/advisory/lease.lua \
 	"redis.call('PTTL', KEYS[1])" 30000
+mutate "bound: refusals are not recorded" TestAServiceRecoversFromABacklog internal/engine/wait_bound.go \
+	'RecordRefusal(key, delay)' 'RecordRefusal(key, 0*delay)'

@@ -162,8 +162,12 @@ func (r *run) checkRecovery(report Report) {
 
 func TestAServiceRecoversFromABacklog(t *testing.T) {
 	t.Parallel()
-	for i := range max(*seeds/4, 1) {
-		seed := FirstServiceSeed + i
+	first, count := uint64(FirstServiceSeed), *seeds/4
+	if count == 0 {
+		first, count = FirstServiceSeed+7, 1 // multi locks, which need every rule for a backlog
+	}
+	for i := range count {
+		seed := first + i
 		redistest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) { check(t, drawService(seed), seed) })
 	}
 }
