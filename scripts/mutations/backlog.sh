@@ -20,7 +20,7 @@ mutate "bound: a takeover is a backlog" TestOnlyNewHeadsAndRepeatedLosersAreActi
 	'!s.wasIdle && ' ''
 mutate "bound: no queues on a server that has caught up" TestAStallOfAnIdleRedisHardlyAffectsWaiters internal/engine/wait_bound.go \
 	'a.backend.Sender.RecentDelay(a.lock.resource.Key)' time.Second
-mutate "bound: a standby loses every race" TestALockBesideStandbysTakesTurnsAfterATakeover internal/advisory/bound.go \
+mutate "bound: a standby loses every race" TestAStandbyThatKeepsLosingGetsASlotHoweverLongTheHolds internal/advisory/bound.go \
 	'limit = maxSlotsForLosers' ''
 mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFreedWithoutAMessage internal/advisory/lease.lua \
 	"redis.call('PTTL', KEYS[1])" 30000

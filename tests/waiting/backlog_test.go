@@ -24,6 +24,13 @@ func holdJobs(z *fixture.Env, n int) (holds []holdfast.Hold) {
 	return holds
 }
 
+func jobNames(n int) (names []string) {
+	for i := range n {
+		names = append(names, fixture.JobName(i))
+	}
+	return names
+}
+
 func awaitJobs(z *fixture.Env, n int) (waiters []*fixture.Waiter) {
 	for i := range n {
 		waiters = append(waiters, z.StartAcquire(z.Client.RLock(fixture.JobName(i)).Lock, holdfast.WithWait(20*time.Second)))
@@ -47,15 +54,14 @@ func TestADistantRedisKeepsItsQueues(t *testing.T) {
 func TestAStallOfAnIdleRedisHardlyAffectsWaiters(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		holds := holdJobs(z, 50)
-		if err := z.Server.Pause(); err != nil {
-			z.Fatal(err)
-		}
-		waiters := awaitJobs(z, 50)
+		z.TryAll(z.Client, jobNames(50)) // the first batch tests the server
 		time.Sleep(time.Second)
-		if err := z.Server.Resume(); err != nil {
-			z.Fatal(err)
-		}
-		time.Sleep(50 * time.Millisecond)
+		// The stall is too brief for duplicates, which would get prompt replies.
+		z.Server.SetRoundTrip(90 * time.Millisecond)
+		waiters := awaitJobs(z, 50)
+		time.Sleep(time.Millisecond)
+		z.Server.SetRoundTrip(redistest.RoundTrip)
+		time.Sleep(150 * time.Millisecond)
 		for i, h := range holds {
 			start := time.Now()
 			z.MustUnlock(h)
