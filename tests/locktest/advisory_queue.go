@@ -30,6 +30,7 @@ var lockQueues = []scenario{
 	{"the waiters of a write lock are served in order", func(f *fixture) { f.servesInOrder(writeLock) }},
 	{"waiting readers are admitted together", func(f *fixture) { f.admitsTogether(writeLock, readLock) }},
 	{"the mark of a queued writer lasts until the writer dies", deadWriter},
+	{"standbys for many locks take over without queues", manyStandbys},
 }
 
 var semaphoreQueues = []scenario{
@@ -279,7 +280,7 @@ func (t *attemptHook) pass(send func() error, cmds ...redis.Cmder) error {
 	}
 	for _, cmd := range cmds {
 		for _, arg := range cmd.Args() {
-			if arg == "acquire" { // the action of queue.lua
+			if arg == "acquire" || arg == "join" { // the actions of queue.lua
 				t.attempts.Add(1)
 			}
 		}
