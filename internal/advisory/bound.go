@@ -45,10 +45,11 @@ const (
 	// BacklogNames is how many locks with a delayed refusal make a backlog.
 	BacklogNames = 8
 	// MinDelay is the longest delay that is ignored. A pause lasts at most pausePerDelay times
-	// the excess, and at most maxPause.
+	// the excess.
 	MinDelay      = 10 * time.Millisecond
 	pausePerDelay = 32
-	maxPause      = 1600 * time.Millisecond
+	// A wait with less than shortWait left does not shorten its pauses any further.
+	shortWait = 1600 * time.Millisecond
 
 	// SevereDelay is the longest delay at which a backlog's waiters join queues.
 	SevereDelay = 50 * time.Millisecond
@@ -73,7 +74,7 @@ func (b *Bound) RecordRefusal(key string, delay time.Duration) {
 	defer b.mu.Unlock()
 	now := time.Now()
 	b.delayed = slices.DeleteFunc(b.delayed, func(r refusal) bool { return r.key == key || now.After(r.until) })
-	b.delayed = append(b.delayed, refusal{key, now.Add(longestPause(delay) + contendedFor)})
+	b.delayed = append(b.delayed, refusal{key, now.Add(longestPause(delay, shortWait) + contendedFor)})
 	if len(b.delayed) == BacklogNames {
 		until := b.delayed[0].until
 		b.backlogUntil.Store(&until)
@@ -87,16 +88,19 @@ func (b *Bound) HasBacklog() bool {
 	return until != nil && time.Now().Before(*until)
 }
 
-// Pause returns how long a waiter pauses after a refusal, given Redis's current delay.
-func (b *Bound) Pause(delay time.Duration) time.Duration {
+// Pause returns how long a waiter pauses after a refusal, given Redis's current delay and the
+// rest of its wait. The longer callers are willing to wait, the more of them accumulate, so a
+// long wait allows a longer pause. Like a resting waiter, it still contacts Redis every
+// RestInterval.
+func (b *Bound) Pause(delay, waitLeft time.Duration) time.Duration {
 	if delay <= MinDelay || !b.HasBacklog() {
 		return 0
 	}
-	return rand.N(longestPause(delay))
+	return min(rand.N(longestPause(delay, waitLeft)), RestInterval)
 }
 
-func longestPause(delay time.Duration) time.Duration {
-	return min(pausePerDelay*(delay-MinDelay), maxPause)
+func longestPause(delay, waitLeft time.Duration) time.Duration {
+	return min(pausePerDelay*(delay-MinDelay), max(waitLeft, shortWait))
 }
 
 // A Standing is what a [Bound] knows about the head of one local wait queue. It is not safe

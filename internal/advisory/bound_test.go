@@ -24,10 +24,10 @@ func TestABacklogNeedsRecentDelaysAtManyLocks(t *testing.T) {
 				time.Sleep(test.gap)
 				b.RecordRefusal(fmt.Sprint(i%test.locks), test.delay)
 			}
-			if got, pause := b.HasBacklog(), b.Pause(time.Minute); got != test.want || (pause > 0) != test.want || pause > maxPause {
+			if got, pause := b.HasBacklog(), b.Pause(time.Minute, time.Second); got != test.want || (pause > 0) != test.want || pause > shortWait {
 				t.Errorf("%s: got a backlog: %t, and a pause of %v, want %t", name, got, pause, test.want)
 			}
-			time.Sleep(maxPause + contendedFor)
+			time.Sleep(shortWait + contendedFor)
 			if b.HasBacklog() {
 				t.Errorf("%s: got a lasting backlog, want it to end", name)
 			}

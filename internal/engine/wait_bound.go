@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
@@ -22,8 +23,14 @@ func (w *localWaiter) isStandby() bool {
 	if a.lock.traits.ReadWrite != nil || a.lock.resource.Sharing == holding.Counted || a.waitOptions.KeepsOthers {
 		return false
 	}
-	deadline, limited := a.waitCtx.Deadline()
-	return !limited || time.Until(deadline) > standbyWait
+	return a.waitLeft() > standbyWait
+}
+
+func (a *acquisition) waitLeft() time.Duration {
+	if deadline, limited := a.waitCtx.Deadline(); limited {
+		return time.Until(deadline)
+	}
+	return never
 }
 
 // mayStartQueue reports whether the head gets an entry even if its lock has no queue.
@@ -63,7 +70,7 @@ func (a *acquisition) recordDelay(sent time.Time) (pause time.Duration) {
 	key := a.lock.resource.Key
 	delay, lasting := a.backend.Sender.Delay(key, sent)
 	a.engine.bound.RecordRefusal(key, delay)
-	return a.engine.bound.Pause(lasting)
+	return a.engine.bound.Pause(lasting, a.waitLeft())
 }
 
 // pause sleeps if the claim was refused in a backlog. It leaves time for another attempt.
@@ -77,7 +84,7 @@ func (c *Claim) pause() {
 func (w *localWaiter) enterUnqueued(reply AcquireReply, pause time.Duration) {
 	switch {
 	case pause > 0:
-		w.head().retryAt = time.Now().Add(reply.RetryAfter)
+		w.head().retryAt = time.Now().Add(min(reply.RetryAfter, backend.FallbackPollInterval))
 		w.enter(pausing, min(pause, reply.RetryAfter))
 	case reply.Reason == Held && w.lacksSlot():
 		w.enter(standingBy, reply.RetryAfter)

@@ -144,7 +144,7 @@ func (a *Acquisition) awaitTurn(gate *Member) (next *Member, err error) {
 	gate.Lock() // its last vote has been counted
 	defer gate.Unlock()
 	roundTrip, s := a.timeForRound(), a.newSupervisor(gate)
-	options := engine.WaitOptions{Reserve: a.headStart(gate) + roundTrip + a.Reserve, FailFast: true}
+	options := engine.WaitOptions{Reserve: a.headStart(gate) + roundTrip + a.Reserve, FailFast: true, KeepsOthers: a.KeepsOthers}
 	for _, m := range a.turns {
 		options.Reserve += m.Claim.RoundTrip() // for lostTurns
 	}

@@ -3,7 +3,7 @@
 mutate "bound: queues in a backlog" TestQueuesReturnAfterABacklog internal/advisory/bound.go \
 	'b.backlogUntil.Store(&until)' '_ = until'
 mutate "bound: no pause" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
-	'rand.N(longestPause(delay))' '0 * rand.N(delay)'
+	'rand.N(longestPause(delay, waitLeft))' '0 * rand.N(delay)'
 mutate "bound: a hot lock is a backlog" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
 	'r.key == key || ' ''
 mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/script/latency.go \
@@ -11,7 +11,7 @@ mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/scr
 mutate "bound: a slow client bypasses the queue" TestAClientWithABacklogJoinsTheQueueOfOthers internal/engine/wait_bound.go \
 	'> advisory.SevereDelay' '> advisory.MinDelay'
 mutate "bound: a pause after a single stall" TestAStallOfAnIdleRedisHardlyAffectsWaiters internal/engine/wait_bound.go \
-	'Pause(lasting)' 'Pause(max(delay, lasting))'
+	'Pause(lasting,' 'Pause(max(delay, lasting),'
 mutate "bound: every standby starts a queue" TestAMassTakeoverIsCheapTwiceInARow internal/advisory/ops.go \
 	'acquire, "join", w' 'acquire, "acquire", w'
 mutate "bound: idle standbys keep their entries" TestIdleStandbysShareRequestsAndRarelyWrite internal/engine/wait_advisory.go \
@@ -26,3 +26,13 @@ mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFree
 	"redis.call('PTTL', KEYS[1])" 30000
 mutate "bound: refusals are not recorded" TestAServiceRecoversFromABacklog internal/engine/wait_bound.go \
 	'RecordRefusal(key, delay)' 'RecordRefusal(key, 0*delay)'
+mutate "bound: long waits pause as briefly as short ones" TestLongWaitsPause internal/advisory/bound.go \
+	'max(waitLeft, shortWait)' shortWait
+mutate "bound: long waits pause without a limit" TestLongWaitsPause internal/advisory/bound.go \
+	'waitLeft)), RestInterval)' 'waitLeft)))'
+mutate "bound: a large multi lock pauses" TestALargeMultiLockQueuesInABacklog internal/engine/wait_bound.go \
+	'!a.manyMembers && ' ''
+mutate "bound: a quorum member pauses while others are kept" TestAMultiLockThatKeepsAMemberQueues internal/quorum/gate.go \
+	', KeepsOthers: a.KeepsOthers' ''
+mutate "bound: the lease check fails" TestSharedConformance//standbys internal/advisory/lease.lua \
+	"'PTTL'" "'GET'"

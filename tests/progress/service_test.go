@@ -45,6 +45,7 @@ const (
 	beforeStall   = "before the stall"
 	inBacklog     = "in the stall or up to 5 s after it"
 	afterRecovery = "from 5 s after the stall"
+	atTheEnd      = "in the last wait of the run"
 )
 
 // serviceKinds has the utilization up to which each type of lock must recover. A fair lock
@@ -83,7 +84,7 @@ var serviceKinds = [ServiceKinds]struct {
 }
 
 // drawService returns the scenario of a seed from FirstServiceSeed on. Consecutive seeds cover
-// all kinds with 6, 64, 2 and 20 clients.
+// all kinds with 6, 64, 2 and 20 clients, first with short waits and then with long ones.
 func drawService(seed uint64) scenario {
 	d, n := newDice(seed, 6), seed-FirstServiceSeed
 	k := serviceKinds[n%ServiceKinds]
@@ -97,6 +98,12 @@ func drawService(seed uint64) scenario {
 	if s.kind.openGroup != nil {
 		s.rate /= 2
 	}
+	if n/ServiceKinds/4%2 == 1 {
+		s.wait *= 4
+	}
+	if s.kind.openGroup != nil && s.clients > 20 {
+		s.utilization *= 0.8
+	}
 	if *utilization > 0 {
 		s.utilization = *utilization
 	}
@@ -105,14 +112,18 @@ func drawService(seed uint64) scenario {
 	return s
 }
 
+// drawServiceCalls keeps up the load for the whole wait of the calls that are measured. They
+// would otherwise succeed even in a lasting backlog.
 func (s scenario) drawServiceCalls(d dice) (calls []*call) {
-	for at := time.Duration(0); at < recovered.to; at += d.pause(s.gap()) {
+	for at := time.Duration(0); at < recovered.to+s.wait; at += d.pause(s.gap()) {
 		c := &call{at: at, class: inBacklog, client: d.IntN(s.clients), size: 1 + d.IntN(2), work: d.about(s.hold)}
 		c.accounts = [2]string{fmt.Sprint("shop:", d.IntN(s.accounts)), fmt.Sprint("shop:", d.IntN(s.accounts))}
 		if at < serviceStall.from {
 			c.class = beforeStall
 		} else if recovered.contains(at) {
 			c.class = afterRecovery
+		} else if at >= recovered.to {
+			c.class = atTheEnd
 		}
 		calls = append(calls, c)
 	}

@@ -1,6 +1,8 @@
 package waiting
 
 import (
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -8,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
@@ -33,7 +36,7 @@ func jobNames(n int) (names []string) {
 
 func awaitJobs(z *fixture.Env, n int) (waiters []*fixture.Waiter) {
 	for i := range n {
-		waiters = append(waiters, z.StartAcquire(z.Client.RLock(fixture.JobName(i)).Lock, holdfast.WithWait(20*time.Second)))
+		waiters = append(waiters, z.StartAcquire(z.Client.RLock(fixture.JobName(i)).Lock, holdfast.WithWait(29*time.Second)))
 	}
 	return waiters
 }
@@ -92,20 +95,31 @@ func TestQueuesReturnAfterABacklog(t *testing.T) {
 	})
 }
 
+// useSlowClient replaces z.Client. While slow is set, its requests take one to two times the
+// given delay. attempts counts its acquires of plain locks.
+func useSlowClient(z *fixture.Env, delay time.Duration) (slow *atomic.Bool, attempts *atomic.Int64) {
+	slow, attempts = new(atomic.Bool), new(atomic.Int64)
+	start := time.Now()
+	rdb := z.Dial(z.Server.Addr())
+	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+		for _, cmd := range cmds {
+			attempts.Add(int64(strings.Count(fmt.Sprintln(cmd.Args()...), "rlock.acquire")))
+		}
+		if slow.Load() {
+			time.Sleep(delay + time.Since(start)/7%delay) // equal delays would count as distance
+		}
+		return send()
+	}))
+	z.Client = z.NewClient(rdb)
+	z.Lock = z.Client.RLock("orders")
+	return slow, attempts
+}
+
 func TestAClientWithABacklogJoinsTheQueueOfOthers(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		var slow atomic.Bool
-		var requests atomic.Int64
-		rdb := z.Dial(z.Server.Addr())
-		rdb.AddHook(redistest.Around(func(send func() error, _ ...redis.Cmder) error {
-			if slow.Load() {
-				time.Sleep(time.Duration(12+requests.Add(1)%13) * time.Millisecond)
-			}
-			return send()
-		}))
-		z.Client = z.NewClient(rdb)
-		z.Lock = z.Client.RLock("orders")
+		slow, _ := useSlowClient(z, 12*time.Millisecond)
 		holdJobs(z, 20)
+		z.TryAll(z.Client, jobNames(20)) // the first batch would take three round trips
 		z.MustLock(z.Other)
 		z.Enqueue(z.Context(), z.DirectClient().RLock("orders").Lock)
 
@@ -116,6 +130,81 @@ func TestAClientWithABacklogJoinsTheQueueOfOthers(t *testing.T) {
 		time.Sleep(time.Second)
 		if got := z.QueueLength(); got != 2 {
 			z.Errorf("got %d entries, want 2", got)
+		}
+	})
+}
+
+func TestALargeMultiLockQueuesInABacklog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 60*time.Millisecond)
+		holdJobs(z, 20)
+		z.MustLock(z.Other)
+		members := []holdfast.Lock{z.Lock}
+		for i := range 7 {
+			members = append(members, z.Client.RLock(fmt.Sprint("sku:", i)))
+		}
+
+		slow.Store(true)
+		awaitJobs(z, 20)
+		time.Sleep(time.Second)
+		z.StartAcquire(z.Client.MultiLock(members...).Lock)
+		time.Sleep(1500 * time.Millisecond)
+		if got := z.QueueLength(); got != 1 {
+			z.Errorf("got %d entries, want 1", got)
+		}
+	})
+}
+
+// The call gets the account, finds its quorum member busy, and then collects.
+func TestAMultiLockThatKeepsAMemberQueuesAtAQuorumLockInABacklog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 60*time.Millisecond)
+		holdJobs(z, 20)
+		z.MustLock(z.DirectClient().RLock("account"), holdfast.WithLease(1500*time.Millisecond))
+
+		slow.Store(true)
+		z.StartAcquire(z.Client.MultiLock(z.Client.RLock("account"), z.Client.RedLock(z.Lock)).Lock)
+		time.Sleep(time.Second)
+		z.MustLock(z.Other) // only now, because the call keeps nothing behind a long hold
+		awaitJobs(z, 20)
+		time.Sleep(2500 * time.Millisecond)
+		if got := z.QueueLength(); got != 1 {
+			z.Errorf("got %d entries, want 1", got)
+		}
+	})
+}
+
+// The messages make the locks appear to change hands among other clients.
+func TestLongWaitsPauseForUpToFiveSeconds(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		const names = 100
+		slow, attempts := useSlowClient(z, 400*time.Millisecond)
+		holds := holdJobs(z, names)
+		changeHands := func(seconds int) {
+			for range seconds {
+				for _, name := range jobNames(names) {
+					z.Exec("PUBLISH", keys.Channel(name), 0)
+				}
+				time.Sleep(time.Second - names*redistest.RoundTrip)
+			}
+		}
+
+		slow.Store(true)
+		waiters := awaitJobs(z, names)
+		changeHands(5)
+		attempts.Store(0)
+		changeHands(15)
+		if got := attempts.Load(); got == 0 || got > 7*names {
+			z.Errorf("got %d attempts in 15s, want 1 to %d", got, 7*names)
+		}
+
+		slow.Store(false)
+		start := time.Now()
+		for _, h := range holds {
+			z.MustUnlock(h)
+		}
+		for _, w := range waiters {
+			z.AcquiresWithin(5500*time.Millisecond, start, w)
 		}
 	})
 }
