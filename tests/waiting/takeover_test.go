@@ -134,7 +134,7 @@ func TestALockBesideStandbysTakesTurnsAfterATakeover(t *testing.T) {
 			z := fixture.New(t)
 			server := limitCapacity(z, 0)
 			clients := append(z.Clients(3), z.DistantClient(3*time.Millisecond))
-			e := startElection(z, append(z.Clients(1), clients...), 80)
+			e := startElection(z, append(z.Clients(1), clients...), 48)
 			server.SetServiceTime(20 * time.Microsecond)
 			e.replaceLeaders()
 			time.Sleep(900 * time.Millisecond)
