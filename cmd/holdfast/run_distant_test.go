@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -33,14 +34,17 @@ func TestRunReleasesTheLockOnASlowMinority(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	locked := func() bool { return far.Do(t.Context(), "EXISTS", "a").Val() == int64(1) }
-	redistest.Eventually(t, redistest.HangTimeout, "the slow server has the lock", locked)
+	// Until then, the slow server may be part of the majority that must confirm Unlock.
+	redistest.Eventually(t, redistest.HangTimeout, "the hold has all three members", func() bool {
+		return len(hold.(*group.Hold).LiveMembers()) == 3
+	})
 	slow.Decide(func(faultproxy.Command) faultproxy.Decision { return faultproxy.GateRequest(open) })
 	if err := hold.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	time.AfterFunc(2*minorityTimeout, func() { close(open) })
-	if r.closeClients(); locked() {
+	r.closeClients()
+	if far.Do(t.Context(), "EXISTS", "a").Val() != int64(0) {
 		t.Error("got the lock on the slow server at exit, want it released")
 	}
 }
