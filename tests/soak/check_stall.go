@@ -18,15 +18,15 @@ const maxStall = 200 * ms
 // findStalls reports times in which a lock was free although a caller was waiting for its
 // notifications, unless a fault of that lock, of the waiter's links or of the servers
 // explains it. An unresponsive waiter in the lock's advisory queue explains a bounded
-// delay.
+// delay, and so does a backlog.
 func (a *analysis) findStalls() {
 	global, byLock, faultsByWorker := a.explanations()
-	waits, freezes := a.waits(), a.machineFreezes()
+	waits, freezes, pauses := a.waits(), a.machineFreezes(), a.backlogPauses()
 	for _, s := range slices.SortedFunc(maps.Keys(waits), func(x, y lockSide) int { return cmp.Compare(x.lock, y.lock) }) {
 		lock, taken := s.lock, merged(a.busySpans(s, waits))
 		absent := a.absences(lock, faultsByWorker)
 		for worker, calls := range waits[s] {
-			excuses := merged(slices.Concat(global, byLock[lock], faultsByWorker[worker]))
+			excuses := merged(slices.Concat(global, byLock[lock], faultsByWorker[worker], pauses[workerLock{worker, lock}]))
 			for _, call := range calls {
 				for _, free := range minus(call, taken) {
 					a.stats.addStall(time.Duration(free.to - free.from))

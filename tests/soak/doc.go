@@ -223,6 +223,9 @@
 //
 // If the subscriber's process was stopped, the 3.7 s count from when it resumes.
 //
+// A waiter may pause in a backlog, in proportion to the delay of its refusal. That explains a
+// stall only if the worker's recorded operations show the backlog.
+//
 // A dead, stopped or partitioned waiter explains 1.25 s of a stall, but only if the
 // recorded operations show that it may have been in that lock's advisory queue. So does
 // one whose removal from the queue failed. A resting entry counts for its 21 s lease, or
