@@ -63,7 +63,7 @@ test-failover: redis-server
 
 # Random scenarios of overload and stalls, in virtual time. Each seed takes about 3 s.
 test-progress: redis-server cc
-	@$(GO) test -count=1 -timeout 0 ./tests/progress -parallel 4 -seeds $(or $(SEEDS),280)
+	@$(GO) test -count=1 -timeout 0 ./tests/progress -parallel 4 -seeds $(or $(SEEDS),288)
 
 # Runs such scenarios with the library of the commit BASE and with the working tree, and
 # fails if a class of caller is worse off. ONLY selects seeds.

@@ -96,7 +96,9 @@ func (b *Bound) Pause(delay, waitLeft time.Duration) time.Duration {
 	if delay <= MinDelay || !b.HasBacklog() {
 		return 0
 	}
-	return min(rand.N(longestPause(delay, waitLeft)), RestInterval)
+	// Shorter pauses would fit so many attempts into each wait that Redis stays saturated.
+	half := min(longestPause(delay, waitLeft), RestInterval) / 2
+	return half + rand.N(half)
 }
 
 func longestPause(delay, waitLeft time.Duration) time.Duration {

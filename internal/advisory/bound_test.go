@@ -35,6 +35,22 @@ func TestABacklogNeedsRecentDelaysAtManyLocks(t *testing.T) {
 	}
 }
 
+func TestAPauseLastsAtLeastHalfOfItsLimitAndKeepsItsJitter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b Bound
+		for i := range BacklogNames {
+			b.RecordRefusal(fmt.Sprint(i), time.Second)
+		}
+		for waitLeft, limit := range map[time.Duration]time.Duration{0: shortWait, time.Hour: RestInterval} {
+			for range 100 {
+				if got := b.Pause(time.Second, waitLeft); got < limit/2 || got >= limit {
+					t.Fatalf("with %v left: got %v, want at least %v and less than %v", waitLeft, got, limit/2, limit)
+				}
+			}
+		}
+	})
+}
+
 func TestAFreedSlotAdmitsAnotherStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Bound

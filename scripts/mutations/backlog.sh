@@ -3,7 +3,9 @@
 mutate "bound: queues in a backlog" TestQueuesReturnAfterABacklog internal/advisory/bound.go \
 	'b.backlogUntil.Store(&until)' '_ = until'
 mutate "bound: no pause" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
-	'rand.N(longestPause(delay, waitLeft))' '0 * rand.N(delay)'
+	'half + rand.N(half)' '0 * rand.N(half)'
+mutate "bound: pauses can be very short" TestAPauseLastsAtLeastHalf internal/advisory/bound.go \
+	'half + rand.N(half)' 'rand.N(2 * half)'
 mutate "bound: a hot lock is a backlog" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
 	'r.key == key || ' ''
 mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/script/latency.go \
@@ -29,7 +31,7 @@ mutate "bound: refusals are not recorded" TestAServiceRecoversFromABacklog inter
 mutate "bound: long waits pause as briefly as short ones" TestLongWaitsPause internal/advisory/bound.go \
 	'max(waitLeft, shortWait)' shortWait
 mutate "bound: long waits pause without a limit" TestLongWaitsPause internal/advisory/bound.go \
-	'waitLeft)), RestInterval)' 'waitLeft)))'
+	'waitLeft), RestInterval)' 'waitLeft))'
 mutate "bound: a large multi lock pauses" TestALargeMultiLockQueuesInABacklog internal/engine/wait_bound.go \
 	'!a.manyMembers && ' ''
 mutate "bound: a quorum member pauses while others are kept" TestAMultiLockThatKeepsAMemberQueues internal/quorum/gate.go \
