@@ -87,10 +87,17 @@ func (w *localWaiter) enterUnqueued(reply AcquireReply, pause time.Duration) {
 		w.head().retryAt = time.Now().Add(min(reply.RetryAfter, backend.FallbackPollInterval))
 		w.enter(pausing, min(pause, reply.RetryAfter))
 	case reply.Reason == Held && w.lacksSlot():
-		w.enter(standingBy, reply.RetryAfter)
+		w.standBy(reply.RetryAfter)
 	default:
 		w.enter(watching, reply.RetryAfter)
 	}
+}
+
+// standBy makes a head without an entry wait for the holder, whose lease has the given time
+// left. Each reply to a check renews the state. In an outage, it thus ends with an attempt
+// before the watchdog abandons the check.
+func (w *localWaiter) standBy(lease time.Duration) {
+	w.enter(standingBy, min(lease, advisory.RestLease))
 }
 
 // leaveIfIdle makes a resting head give up its entry if the bound requires that. lease is
@@ -99,7 +106,7 @@ func (w *localWaiter) leaveIfIdle(lease time.Duration) {
 	if h := w.head(); h.state == resting && lease > 0 && w.isStandby() && w.a.engine.bound.MustLeave(&h.standing) {
 		w.returnTicket()
 		w.closeOwn()
-		w.enter(standingBy, lease)
+		w.standBy(lease)
 	}
 }
 
@@ -113,5 +120,5 @@ func (w *localWaiter) handleLease(reply script.Reply) {
 	}
 	refusal := waitline.Refusal{LeaseEnd: time.Now().Add(lock.RetryAfter)}
 	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, refusal, nil)
-	w.enter(standingBy, lock.RetryAfter)
+	w.standBy(lock.RetryAfter)
 }

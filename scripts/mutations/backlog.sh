@@ -38,3 +38,5 @@ mutate "bound: a quorum member pauses while others are kept" TestAMultiLockThatK
 	', KeepsOthers: a.KeepsOthers' ''
 mutate "bound: the lease check fails" TestSharedConformance//standbys internal/advisory/lease.lua \
 	"'PTTL'" "'GET'"
+mutate "bound: a standby outlasts its check" TestStandbysResumeTheirChecks internal/engine/wait_bound.go \
+	'min(lease, advisory.RestLease)' lease

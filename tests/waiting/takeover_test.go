@@ -3,11 +3,14 @@ package waiting
 import (
 	"context"
 	"flag"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -169,6 +172,44 @@ func TestStandbysNoticeLocksThatAreFreedWithoutAMessage(t *testing.T) {
 			if late := w.At.Sub(freeBy[i]); w.Err != nil || late > 100*time.Millisecond {
 				z.Fatalf("standby %d: got %v, %v late, want the lock in time", i, w.Err, late)
 			}
+		}
+	})
+}
+
+// The subscriptions survive the outage, so no confirmation wakes the standbys after it.
+func TestStandbysResumeTheirChecksAfterALongOutage(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		const names = 60
+		var down atomic.Bool
+		rdb := z.Dial(z.Server.Addr())
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if !down.Load() {
+				return send()
+			}
+			for _, cmd := range cmds {
+				cmd.SetErr(os.ErrDeadlineExceeded)
+			}
+			return os.ErrDeadlineExceeded
+		}))
+		client := z.NewClient(rdb)
+		var waiters []*fixture.Waiter
+		for _, name := range jobNames(names) {
+			z.Exec("HSET", name, "java:1", 1)
+			z.Exec("PEXPIRE", name, time.Hour.Milliseconds())
+			waiters = append(waiters, z.StartAcquire(client.RLock(name).Lock))
+		}
+		time.Sleep(16 * time.Second)
+		down.Store(true)
+		time.Sleep(40 * time.Second)
+		down.Store(false)
+		time.Sleep(10 * time.Second)
+
+		start := time.Now()
+		for _, name := range jobNames(names) {
+			z.Exec("DEL", name)
+		}
+		for _, w := range waiters {
+			z.AcquiresWithin(5500*time.Millisecond, start, w)
 		}
 	})
 }
