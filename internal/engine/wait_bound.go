@@ -100,6 +100,18 @@ func (w *localWaiter) standBy(lease time.Duration) {
 	w.enter(standingBy, min(lease, advisory.RestLease))
 }
 
+// urgentFollower returns a channel that is closed when a caller joins whose wait ends
+// before the head's, and during its pause or soon after. That caller could fail at a free
+// lock, even if the backlog is over. Ending the pause for every new caller would slow down
+// the recovery.
+func (w *localWaiter) urgentFollower() <-chan struct{} {
+	soon := min(2*time.Until(w.head().until), w.a.waitLeft())
+	return w.a.engine.Client.WaitQueues.Urgent(w.entry, time.Now().Add(soon))
+}
+
+// endPause makes a pausing head wait for a release again.
+func (w *localWaiter) endPause() { w.enter(watching, time.Until(w.head().retryAt)) }
+
 // leaveIfIdle makes a resting head give up its entry if the bound requires that. lease is
 // what is left of the holder's.
 func (w *localWaiter) leaveIfIdle(lease time.Duration) {

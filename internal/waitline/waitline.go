@@ -90,6 +90,7 @@ type Queue[H comparable] struct {
 	failure *Failure // the latest one that was shared; nil after endFailures
 
 	shared chan struct{} // guarded by Queues.mu; see Queues.Shared
+	urgent *urgency      // guarded by Queues.mu; see Queues.Urgent
 }
 
 // A HeadState is how the head of a queue waits for its next attempt.
@@ -122,6 +123,7 @@ type Request[H any] struct {
 
 	Cancelable  bool          // the caller's context can end
 	EarlierWait time.Duration // how long the call has waited for other locks
+	Deadline    time.Time     // when its wait ends; zero if it has no limit
 }
 
 // A Waiter is one caller in a queue.
@@ -198,6 +200,7 @@ func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 	q.length++
 	q.joined++
 	q.notifyShared()
+	q.notifyUrgent(r.Deadline)
 	return w, w.role()
 }
 

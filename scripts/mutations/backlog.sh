@@ -38,5 +38,9 @@ mutate "bound: a quorum member pauses while others are kept" TestAMultiLockThatK
 	', KeepsOthers: a.KeepsOthers' ''
 mutate "bound: the lease check fails" TestSharedConformance//standbys internal/advisory/lease.lua \
 	"'PTTL'" "'GET'"
+mutate "bound: a short wait sits out the head's pause" TestAShortWaitAfterABacklog internal/waitline/waitline.go \
+	'q.notifyUrgent(r.Deadline)' ''
+mutate "bound: every new caller ends a pause" TestOnlyAnEarlierDeadlineIsUrgent internal/waitline/urgency.go \
+	' && deadline.Before(q.urgent.before)' ''
 mutate "bound: a standby outlasts its check" TestStandbysResumeTheirChecks internal/engine/wait_bound.go \
 	'min(lease, advisory.RestLease)' lease

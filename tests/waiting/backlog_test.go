@@ -1,6 +1,7 @@
 package waiting
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -174,26 +175,27 @@ func TestAMultiLockThatKeepsAMemberQueuesAtAQuorumLockInABacklog(t *testing.T) {
 	})
 }
 
-// The messages make the locks appear to change hands among other clients.
+// changeHands makes the first n jobs appear to change hands among other clients once a second.
+func changeHands(z *fixture.Env, n, seconds int) {
+	for range seconds {
+		for _, name := range jobNames(n) {
+			z.Exec("PUBLISH", keys.Channel(name), 0)
+		}
+		time.Sleep(time.Second - time.Duration(n)*redistest.RoundTrip)
+	}
+}
+
 func TestLongWaitsPauseForUpToFiveSeconds(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		const names = 100
 		slow, attempts := useSlowClient(z, 400*time.Millisecond)
 		holds := holdJobs(z, names)
-		changeHands := func(seconds int) {
-			for range seconds {
-				for _, name := range jobNames(names) {
-					z.Exec("PUBLISH", keys.Channel(name), 0)
-				}
-				time.Sleep(time.Second - names*redistest.RoundTrip)
-			}
-		}
 
 		slow.Store(true)
 		waiters := awaitJobs(z, names)
-		changeHands(5)
+		changeHands(z, names, 5)
 		attempts.Store(0)
-		changeHands(15)
+		changeHands(z, names, 15)
 		if got := attempts.Load(); got == 0 || got > 7*names {
 			z.Errorf("got %d attempts in 15s, want 1 to %d", got, 7*names)
 		}
@@ -205,6 +207,30 @@ func TestLongWaitsPauseForUpToFiveSeconds(t *testing.T) {
 		}
 		for _, w := range waiters {
 			z.AcquiresWithin(5500*time.Millisecond, start, w)
+		}
+	})
+}
+
+func TestAShortWaitAfterABacklogDoesNotSitOutThePauseOfALongOne(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		const names = 40
+		slow, _ := useSlowClient(z, 400*time.Millisecond)
+		holds := holdJobs(z, names)
+		slow.Store(true)
+		for _, name := range jobNames(names) {
+			lock := z.Client.RLock(name)
+			z.StartAcquire(func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+				return nil, lock.Do(ctx, func(context.Context) error { return nil }, opts...)
+			}, holdfast.WithWait(29*time.Second))
+		}
+		changeHands(z, names, 5)
+
+		slow.Store(false)
+		time.Sleep(time.Second) // for the slow requests in flight
+		for i, h := range holds {
+			z.MustUnlock(h)
+			short := z.StartAcquire(z.Client.RLock(fixture.JobName(i)).Lock, holdfast.WithWait(500*time.Millisecond))
+			z.AwaitAndUnlock(time.Second, short)
 		}
 	})
 }
