@@ -91,8 +91,9 @@
 // Collecting leaves members idle, so rule 2 has an exception for peaks. While the client's
 // other multi locks acquire the busy member without collecting, a call goes on taking
 // turns: up to eight for each waiting call of the client that needs one of its other
-// members and has a similar size (more than half, and at most double). The exception does
-// not apply if the busy member is a fair or quorum lock.
+// members and has a similar size (more than half, and at most double). While Redis has a
+// backlog, it takes 16 turns even without such calls. The exception does not apply if the
+// busy member is a fair or quorum lock.
 //
 // Each call that passes its turn on takes a round trip, so a caller of the same client that
 // is queued behind many of them may exhaust a short wait although its member is free.
