@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -32,6 +33,7 @@ func TestAResultWithoutAReplyHasAnErrorForEachOperation(t *testing.T) {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			b, _, proxy := newBackend(t)
 			b.Exec(t.Context(), t.Context(), nil, incrementOp("warm-up"))
+			synctest.Wait() // until the worker has recorded the reply, or a PING would come first
 			proxy.Decide(func(faultproxy.Command) faultproxy.Decision { return faultproxy.DropReply })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
