@@ -20,6 +20,7 @@ import (
 
 // An acquisition is the state of one Lock call in progress. attempt.go has how it tries
 // several members, wait.go how it waits for one, and collect.go how it waits for several.
+// Each of these steps returns an outcome.
 //
 // Until newHold succeeds, the members' holds are provisional: no caller trusts them, and
 // every way out of run releases them. A lost reply is rolled back by the member's claim, and
@@ -121,7 +122,7 @@ func (a *acquisition) unref() {
 }
 
 // run alternates between an attempt at all missing members and a wait for the member that
-// made the attempt fail.
+// made the attempt fail. Each step is taken only if the previous one was not blocked.
 func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 	if err := a.prepare(ctx); err != nil {
 		return nil, err
@@ -135,45 +136,65 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 			a.leaveRivals(h != nil)
 		}
 	}()
-	for blocker := a.whereOthersWait(); ; {
-		if blocker != nil {
-			if blocker, err = a.waitFor(blocker, err != nil); blocker == nil && err != nil {
-				return nil, err
-			}
+	last := outcome{kind: unblocked}
+	if m := a.whereOthersWait(); m != nil {
+		last = busyAt(m)
+	}
+	for {
+		if last.kind == memberBusy || last.kind == memberFailed {
+			last = a.waitFor(last)
 		}
-		if a.retry.LastAttempt = time.Now(); blocker == nil {
-			if a.Wait.Err() != nil && slices.ContainsFunc(a.members, (*member).isMissing) {
-				return nil, a.waitError(nil)
-			}
-			blocker, err = a.attempt()
+		a.retry.LastAttempt = time.Now()
+		if last.kind == unblocked {
+			last = a.attempt()
 		}
-		if blocker == nil {
-			if h, err = a.newHold(); h != nil {
-				return h, nil
+		if last.kind == unblocked {
+			hold, err := a.newHold()
+			if err == nil {
+				return hold, nil
 			}
+			last = outcome{kind: unconfirmed, err: err}
 		}
-		switch {
-		case err == nil:
-			a.recordBusy(blocker)
+
+		switch last.kind {
+		case memberBusy:
+			a.recordBusy(last.blocker)
 			if a.SingleAttempt {
-				return nil, a.busyError(blocker)
+				return nil, a.busyError(last.blocker)
 			}
 			a.span.Waiting()
-			continue
-		case a.SingleAttempt, !backend.CanRetry(err):
-			return nil, a.waitError(err)
+		case memberFailed:
+			// The call waits for the failed member next, so that an unresponsive server
+			// does not keep the others locked.
+			if err := a.awaitRetry(last); err != nil {
+				return nil, err
+			}
+		case unconfirmed:
+			if err := a.awaitRetry(last); err != nil {
+				return nil, err
+			}
+			last = outcome{kind: unblocked} // there is no member to wait for
+		case callEnded:
+			return nil, last.err
 		}
-		// If a member has failed, the call waits for that one next, so that an unresponsive
-		// server does not keep the others locked.
-		a.release(a.members)
-		if blocker != nil {
-			blocker.blockingClaim().Blame(&a.retry)
-		}
-		if !a.retry.WaitToRetry(a.Wait, err) {
-			return nil, a.waitError(nil)
-		}
-		a.span.Event(tracing.EventRetry)
 	}
+}
+
+// awaitRetry releases all members after a failure, and pauses as the retry policy requires.
+// It returns the error of the call if there is to be no retry.
+func (a *acquisition) awaitRetry(failure outcome) error {
+	if a.SingleAttempt || !backend.CanRetry(failure.err) {
+		return a.waitError(failure.err)
+	}
+	a.release(a.members)
+	if failure.kind == memberFailed {
+		failure.blocker.blockingClaim().Blame(&a.retry)
+	}
+	if !a.retry.WaitToRetry(a.Wait, failure.err) {
+		return a.waitError(nil)
+	}
+	a.span.Event(tracing.EventRetry)
+	return nil
 }
 
 // prepare returns an error if the call cannot begin.
@@ -311,7 +332,8 @@ func (a *acquisition) waitError(err error) error {
 	if a.busy != nil {
 		claim = a.busy.blockingClaim()
 	}
-	if err = claim.WaitError(a.Wait, busy, err); errors.Is(err, locking.ErrNotAcquired) && a.busy != nil {
+	err = claim.WaitError(a.Wait, busy, err)
+	if errors.Is(err, locking.ErrNotAcquired) && a.busy != nil {
 		return a.busy.nameBusy(err)
 	}
 	return err

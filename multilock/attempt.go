@@ -10,42 +10,42 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// attempt tries once to acquire all missing members, and keeps those that it gets. Unless it
-// gets them all, it returns the blocker: a member that failed with err, or else a busy one.
+// attempt tries once to acquire all missing members, and keeps those that it gets. If several
+// members block it, the outcome names one that failed rather than a busy one.
 //
 // A reentry extends the lease of the caller's own hold, and a release cannot undo that. Such
 // members therefore come last, when no other owner can make the call fail.
-func (a *acquisition) attempt() (blocker *member, err error) {
-	if blocker, err = a.try(wanted(a.members)); blocker != nil {
-		return blocker, err
+func (a *acquisition) attempt() outcome {
+	if a.Wait.Err() != nil && slices.ContainsFunc(a.members, (*member).isMissing) {
+		return endCall(a.waitError(nil))
+	}
+	if result := a.try(wanted(a.members)); result.kind != unblocked {
+		return result
 	}
 	return a.try(a.members)
 }
 
-// try is like attempt, for those of the given members that are missing.
-func (a *acquisition) try(members []*member) (blocker *member, err error) {
-	for {
-		blocker, err = a.trySingles(missingClaims(members))
-		if !errors.Is(err, script.ErrSplit) { // otherwise the batches have changed
-			break
-		}
-		if a.Wait.Err() != nil {
-			return blocker, err
-		}
+// try tries once to acquire those of the given members that are missing. Its outcome is
+// unblocked, memberBusy or memberFailed.
+func (a *acquisition) try(members []*member) outcome {
+	result := a.trySingles(missingClaims(members))
+	for errors.Is(result.err, script.ErrSplit) && a.Wait.Err() == nil { // the batches have changed
+		result = a.trySingles(missingClaims(members))
 	}
-	if blocker != nil {
-		return blocker, err
+	if result.kind != unblocked {
+		return result
 	}
 	return a.tryQuorums(members)
 }
 
 // trySingles tries the batches of missing single locks concurrently. A call without a wait
 // tries them in order instead, so that two such calls cannot both fail each other.
-func (a *acquisition) trySingles(missing []*engine.Claim) (blocker *member, err error) {
+func (a *acquisition) trySingles(missing []*engine.Claim) outcome {
 	if len(missing) == 0 {
-		return nil, nil
+		return outcome{kind: unblocked}
 	}
-	if a.awaitProbes(); !a.multi.isOrdered() {
+	a.awaitProbes()
+	if !a.multi.isOrdered() {
 		// A server has turned out to be a cluster, so its keys are ordered by slot.
 		slices.SortStableFunc(a.singles, func(x, y *member) int { return x.claim.Lock.Compare(y.claim.Lock) })
 		slices.SortStableFunc(missing, func(x, y *engine.Claim) int { return x.Lock.Compare(y.Lock) })
@@ -55,21 +55,20 @@ func (a *acquisition) trySingles(missing []*engine.Claim) (blocker *member, err 
 	a.staggered = len(all[0]) < len(a.members)
 	if len(all) == 1 || a.SingleAttempt {
 		for _, batch := range all {
-			if blocker, err = a.tryBatch(batch); blocker != nil {
-				break
+			if result := a.tryBatch(batch); result.kind != unblocked {
+				return result
 			}
 		}
-		return blocker, err
+		return outcome{kind: unblocked}
 	}
 	// Each request is bounded by the wait and the timeout of an attempt.
-	blockers, errs := group.Parallel(all, a.tryBatch)
-	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-		return blockers[i], errs[i]
+	results, _ := group.Parallel(all, func(batch []*engine.Claim) (outcome, error) { return a.tryBatch(batch), nil })
+	for _, kind := range []outcomeKind{memberFailed, memberBusy} {
+		if i := slices.IndexFunc(results, func(r outcome) bool { return r.kind == kind }); i >= 0 {
+			return results[i]
+		}
 	}
-	if i := slices.IndexFunc(blockers, func(m *member) bool { return m != nil }); i >= 0 {
-		return blockers[i], nil
-	}
-	return nil, nil
+	return outcome{kind: unblocked}
 }
 
 // awaitProbes gives the probes their share of the wait. They get none of the extra time of
@@ -84,15 +83,15 @@ func (a *acquisition) awaitProbes() {
 }
 
 // tryBatch acquires all claims of a batch or none.
-func (a *acquisition) tryBatch(batch []*engine.Claim) (blocker *member, err error) {
-	c, err := engine.TryAcquireAll(batch)
-	if err != nil {
-		c = batch[0]
+func (a *acquisition) tryBatch(batch []*engine.Claim) outcome {
+	busy, err := engine.TryAcquireAll(batch)
+	switch {
+	case err != nil:
+		return failedAt(a.memberOf(batch[0]), err)
+	case busy != nil:
+		return busyAt(a.memberOf(busy))
 	}
-	if c == nil {
-		return nil, nil
-	}
-	return a.memberOf(c), err
+	return outcome{kind: unblocked}
 }
 
 func (a *acquisition) memberOf(c *engine.Claim) *member {
@@ -100,26 +99,27 @@ func (a *acquisition) memberOf(c *engine.Claim) *member {
 }
 
 // tryQuorums runs one round for each missing quorum lock, in order.
-func (a *acquisition) tryQuorums(members []*member) (blocker *member, err error) {
+func (a *acquisition) tryQuorums(members []*member) outcome {
 	for _, m := range members {
 		if m.quorum == nil || !m.isMissing() {
 			continue
 		}
 		a.staggered = true
 		res := m.quorum.Round()
-		if m.won = res.Hold; m.won != nil {
+		m.won = res.Hold
+		if m.won != nil {
 			continue
 		}
 		busy, err := m.quorum.LastOutcome()
 		switch {
 		case res.Refused != nil:
-			return m, m.quorumError(res.Refused)
+			return failedAt(m, m.quorumError(res.Refused))
 		case busy:
-			return m, nil
+			return busyAt(m)
 		}
-		return m, m.quorumError(err)
+		return failedAt(m, m.quorumError(err))
 	}
-	return nil, nil
+	return outcome{kind: unblocked}
 }
 
 // batches splits all into runs of consecutive elements that belong in the same batch.

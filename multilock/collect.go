@@ -37,31 +37,33 @@ func newCollection(members []*member) collection {
 // It tries a run of members at once, and waits only for a busy one. The limit for a run grows
 // with each free member, and shrinks by an eighth of a run that fails. The total work is thus
 // linear in the number of members, even if they are all busy.
-func (a *acquisition) collect(blocker *member) error {
+func (a *acquisition) collect(blocker *member) outcome {
 	limit := 2 * len(a.order)
 	for missing := wanted(a.order); len(missing) > 0; missing = wanted(a.order) {
-		if a.release(a.order[slices.Index(a.order, missing[0]):]); a.Wait.Err() != nil {
-			return a.waitError(nil)
+		a.release(a.order[slices.Index(a.order, missing[0]):])
+		if a.Wait.Err() != nil {
+			return endCall(a.waitError(nil))
 		}
 		run := nextRun(wanted(a.order), blocker, limit)
 		if len(run) == 1 {
-			if backedOff, err := a.awaitNext(run[0]); backedOff || err != nil {
-				return err
+			result, backedOff := a.awaitNext(run[0])
+			if result.kind == callEnded || backedOff {
+				return result
 			}
-		} else if m, err := a.try(run); m != nil {
-			if err == nil {
-				a.recordBusy(m)
-			} else if !backend.CanRetry(err) { // otherwise the wait for m retries
-				return a.waitError(err)
+		} else if result := a.try(run); result.kind != unblocked {
+			if result.kind == memberBusy {
+				a.recordBusy(result.blocker)
+			} else if !backend.CanRetry(result.err) { // otherwise the wait for it retries
+				return endCall(a.waitError(result.err))
 			}
-			blocker, limit = m, limit-(len(run)+7)/8
+			blocker, limit = result.blocker, limit-(len(run)+7)/8
 			continue
 		}
 		if a.busy != run[0] {
 			limit += len(run)
 		}
 	}
-	return nil
+	return outcome{kind: unblocked}
 }
 
 // nextRun returns the first of the missing members, and up to limit of them. The blocker, a quorum
@@ -75,29 +77,30 @@ func nextRun(missing []*member, blocker *member, limit int) []*member {
 }
 
 // awaitNext acquires m. It keeps the earlier members for as long as m changes hands, and
-// otherwise backs off.
-func (a *acquisition) awaitNext(m *member) (backedOff bool, err error) {
+// otherwise backs off. It waits for m alone, so its outcome is unblocked or callEnded.
+func (a *acquisition) awaitNext(m *member) (result outcome, backedOff bool) {
 	options, kept := engine.WaitOptions{Reserve: a.timeToFinish()}, a.heldBefore(m)
 	if len(kept) == 0 {
-		_, err = a.await(a.Wait, m, options)
-		return false, err
+		return a.await(a.Wait, m, options), false
 	}
 	options.KeepsOthers = true
 	patienceBefore := a.patience
-	group.Supervise(a.Wait, func(ctx context.Context) { _, err = a.await(ctx, m, options) }, func(ctx context.Context) bool {
+	group.Supervise(a.Wait, func(ctx context.Context) { result = a.await(ctx, m, options) }, func(ctx context.Context) bool {
 		// The jitter keeps two calls that block each other from backing off together.
 		for m.changesHands(ctx, a.patience+rand.N(a.patience/8)) {
 		}
-		if backedOff = ctx.Err() == nil; backedOff {
+		backedOff = ctx.Err() == nil
+		if backedOff {
 			a.release(kept)
 			a.measureHold(ctx, m)
 		}
 		return false
 	})
-	if a.kept = !backedOff; backedOff {
+	a.kept = !backedOff
+	if backedOff {
 		a.reorder(m, a.patience > patienceBefore)
 	}
-	return backedOff, err
+	return result, backedOff
 }
 
 // heldBefore returns the members that the call holds and that precede m in its order.
@@ -128,7 +131,8 @@ func (c *collection) reorder(blocker *member, wasLongHold bool) {
 	if wasLongHold {
 		tolerated++
 	}
-	if c.backOffs++; c.backOffs > tolerated {
+	c.backOffs++
+	if c.backOffs > tolerated {
 		c.order = append(slices.DeleteFunc(c.order, func(m *member) bool { return m == blocker }), blocker)
 		slices.Reverse(c.order)
 	}

@@ -69,7 +69,8 @@ func (a *acquisition) scheduleFirstLook() (stop func()) {
 		close(look)
 	})
 	return func() {
-		if cancel(); !timer.Stop() {
+		cancel()
+		if !timer.Stop() {
 			for range look {
 			}
 		}
@@ -110,7 +111,8 @@ func (m *member) awaitChange(ctx context.Context, delay, limit time.Duration, ne
 		test, start := newTest(), time.Now()
 		for pause := delay; group.Sleep(ctx, pause); pause = max(time.Since(start)/4, minProbeInterval) {
 			if test(ctx, l) {
-				if isLast = int(changes.Add(1)) == quorum.Majority(len(locks)); isLast {
+				isLast = int(changes.Add(1)) == quorum.Majority(len(locks))
+				if isLast {
 					cancel()
 				}
 				break

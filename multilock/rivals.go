@@ -58,7 +58,8 @@ func (w *waitingCalls) remove(key string, size, earned int) {
 	defer w.mu.Unlock()
 	r := w.byKey[key]
 	if len(r.sizes) == 1 {
-		if delete(w.byKey, key); len(w.byKey) == 0 {
+		delete(w.byKey, key)
+		if len(w.byKey) == 0 {
 			w.byKey = nil // a map never shrinks
 		}
 		return

@@ -45,23 +45,24 @@ func (a *acquisition) whereOthersWait() (found *member) {
 	return found
 }
 
-// waitFor chooses how to wait after blocker was busy or has failed. If the call could not use
-// its turn, waitFor returns the member that prevented that: a busy one, or one that failed
-// with err. Any other error is that of the whole call.
-func (a *acquisition) waitFor(blocker *member, failed bool) (next *member, err error) {
+// waitFor chooses how to wait for the blocker of the last step. Its outcome is memberBusy or
+// memberFailed if the call got its turn, but another member kept it from using that turn.
+func (a *acquisition) waitFor(last outcome) outcome {
+	blocker := last.blocker
 	if a.waitingSince.IsZero() {
 		a.waitingSince, a.collection = time.Now(), newCollection(a.members)
 		a.stopFirstLook = a.scheduleFirstLook()
 		a.joinRivals()
 	}
-	if failed { // The call holds nothing, and a wait for one member alone retries by itself.
+	if last.kind == memberFailed {
+		// The call holds nothing, and a wait for one member alone retries by itself.
 		return a.await(a.Wait, blocker, engine.WaitOptions{Reserve: a.timeToFinish()})
 	}
 	if a.turns > 0 && a.isOverdue() && !a.spendSpareTurn(blocker) {
 		longHeld := a.longHeld()
 		if longHeld == nil {
 			a.collected = true
-			return nil, a.collect(blocker)
+			return a.collect(blocker)
 		}
 		blocker = longHeld
 	}
@@ -71,8 +72,8 @@ func (a *acquisition) waitFor(blocker *member, failed bool) (next *member, err e
 func (a *acquisition) isOverdue() bool { return time.Since(a.waitingSince) >= collectAfter }
 
 // takeTurn releases the call's members, waits for m, and acquires it atomically with the rest
-// of its batch. Its results are those of waitFor.
-func (a *acquisition) takeTurn(m *member) (next *member, err error) {
+// of its batch. Its outcomes are those of waitFor.
+func (a *acquisition) takeTurn(m *member) (result outcome) {
 	kept := a.tieBreakers(m)
 	a.release(slices.DeleteFunc(slices.Clone(a.members), func(other *member) bool { return slices.Contains(kept, other) }))
 	options := engine.WaitOptions{With: missingClaims(wanted(m.batchAmong(a.singles))), AmongSingles: true}
@@ -83,17 +84,19 @@ func (a *acquisition) takeTurn(m *member) (next *member, err error) {
 		// Collecting would start here, after another pass through the queue.
 		options.Alone = func() bool { return a.isOverdue() && a.hasTimeToCollect() }
 	}
-	if a.kept = false; len(kept) == 0 {
+	a.kept = false
+	if len(kept) == 0 {
 		return a.await(a.Wait, m, options)
 	}
 	grace := 3 * a.roundTrip()
-	group.Supervise(a.Wait, func(ctx context.Context) { next, err = a.await(ctx, m, options) }, func(ctx context.Context) bool {
-		if a.kept = !group.Sleep(ctx, grace); !a.kept {
+	group.Supervise(a.Wait, func(ctx context.Context) { result = a.await(ctx, m, options) }, func(ctx context.Context) bool {
+		a.kept = !group.Sleep(ctx, grace)
+		if !a.kept {
 			a.release(kept)
 		}
 		return false
 	})
-	return next, err
+	return result
 }
 
 // tieBreakers returns the members that the call keeps for the first round trips of its wait
@@ -118,35 +121,36 @@ func (a *acquisition) hasTimeToCollect() bool {
 	return !limited || time.Until(deadline) > collectAfter
 }
 
-// await waits for m until ctx is done. Its results are those of waitFor.
-func (a *acquisition) await(ctx context.Context, m *member, options engine.WaitOptions) (next *member, err error) {
+// await waits for m until ctx is done. Its outcomes are those of waitFor.
+func (a *acquisition) await(ctx context.Context, m *member, options engine.WaitOptions) outcome {
 	waited, err := a.waitAsSingleLock(ctx, m, options)
 	var blocked engine.BlockedError
 	switch {
 	case err == nil:
 		a.turns++
-		if a.staggered = 1+len(options.With) < len(a.members); waited {
+		a.staggered = 1+len(options.With) < len(a.members)
+		if waited {
 			a.recordBusy(m)
 		}
-		return nil, nil
+		return outcome{kind: unblocked}
 	case errors.As(err, &blocked):
 		a.turns++
-		return a.memberOf(blocked.Claim), nil
+		return busyAt(a.memberOf(blocked.Claim))
 	case errors.Is(err, locking.ErrNotAcquired) && ctx.Err() == nil:
-		return nil, err // the polling policy has stopped
+		return endCall(err) // the polling policy has stopped
 	case len(options.With) > 0 && ctx.Err() == nil && !errors.Is(err, locking.ErrUnavailable):
-		return m, err // an attempt has failed, and the retry policy has not stopped
+		return failedAt(m, err) // an attempt has failed, and the retry policy has not stopped
 	case ctx.Err() != nil && backend.IsNoReply(err):
 		// The end of the wait may have interrupted the first attempt.
 		a.retry.RecordError(err, true)
 		if busy, _ := a.retry.LastOutcome(); busy {
-			return nil, a.waitError(nil)
+			return endCall(a.waitError(nil))
 		}
 	}
 	if errors.Is(err, locking.ErrUnavailable) && !errors.Is(context.Cause(a.Wait), locking.ErrClosed) {
-		return nil, err // already in its final form
+		return endCall(err) // already in its final form
 	}
-	return nil, a.waitError(err)
+	return endCall(a.waitError(err))
 }
 
 // waitAsSingleLock acquires m as its own Lock method would. waited reports whether it was busy.
@@ -164,7 +168,8 @@ func (a *acquisition) waitAsSingleLock(ctx context.Context, m *member, options e
 	}
 	m.quorum.Reserve, m.quorum.KeepsOthers = options.Reserve, options.KeepsOthers
 	m.won, err = m.quorum.Run(ctx, a.multi.Name())
-	if waited, _ = m.quorum.LastOutcome(); !errors.Is(err, locking.ErrNotAcquired) {
+	waited, _ = m.quorum.LastOutcome()
+	if !errors.Is(err, locking.ErrNotAcquired) {
 		err = m.quorumError(err)
 	}
 	return waited, err
