@@ -73,6 +73,11 @@ func (a *acquisition) begin(
 	if err := l.engine.Backend.BeginCall(ctx); err != nil {
 		return nil, err
 	}
+	defer func() {
+		if err != nil {
+			l.engine.Backend.Calls.Done()
+		}
+	}()
 	a.engine, a.backend, a.lock, a.ctx, a.waitCtx = l.engine, l.engine.Backend, l, ctx, waitCtx
 	a.lease, a.singleAttempt = a.options.Lease, a.options.Bounded && a.options.Wait == 0
 	if a.lease == 0 {
@@ -84,11 +89,9 @@ func (a *acquisition) begin(
 	a.trace = backend.NewCallTrace(context.Background())
 	// The lock's own lease counts even with a fixed lease, because a reentry renews with it.
 	if err := a.backend.CheckLease(max(a.lease, l.resource.Lease)); err != nil {
-		a.backend.Calls.Done()
 		return nil, err
 	}
 	if a.options.MinHold != 0 && l.traits.PassOn == nil {
-		a.backend.Calls.Done()
 		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
 	}
 	if a.forceNewOwner || l.resource.Sharing == holding.Counted { // permits are not reentrant
@@ -96,13 +99,11 @@ func (a *acquisition) begin(
 	}
 	outer, _ = ctx.Value(l.resource.ContextKey).(*holding.Owner)
 	if outer != nil && (outer.Resource.NoReentry || l.resource.NoReentry) && outer.EndCause() == nil && outer.Count() > 0 {
-		a.backend.Calls.Done()
 		return nil, locking.ErrDeadlock
 	}
 	if l.traits.ReadWrite != nil {
 		a.began = time.Now()
 		if outer == nil && a.wouldSelfDeadlock() {
-			a.backend.Calls.Done()
 			return nil, locking.ErrDeadlock
 		}
 	}
@@ -156,7 +157,8 @@ func (a *acquisition) end() {
 // prepare starts the wait timeout, the acquire span and the watch, and then makes sure
 // that the publish mode is known.
 func (a *acquisition) prepare() error {
-	if a.shortWait = backend.NewShortWait(a.ctx, a.options.Wait); a.shortWait != nil {
+	a.shortWait = backend.NewShortWait(a.ctx, a.options.Wait)
+	if a.shortWait != nil {
 		a.waitCtx, a.cancelWait = a.shortWait, a.shortWait.Cancel
 	} else if a.options.Bounded && !a.singleAttempt {
 		a.waitCtx, a.cancelWait = backend.WithTimeout(a.ctx, a.options.Wait)
@@ -239,7 +241,8 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 	retry := a.newRetryState()
 	for {
 		if !reserved {
-			if reserved = o.Reserve(reserveCtx, a.backend.Closed) == nil; !reserved {
+			reserved = o.Reserve(reserveCtx, a.backend.Closed) == nil
+			if !reserved {
 				return nil, a.waitError(retry.LastOutcome())
 			}
 		}
@@ -340,7 +343,8 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		}
 		if err == nil {
 			retry.RecordBusy()
-			if a.span.Waiting(); a.waitCtx.Err() != nil {
+			a.span.Waiting()
+			if a.waitCtx.Err() != nil {
 				return nil, waitError() // without subscribing
 			}
 			continue

@@ -67,7 +67,8 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 			return nil, err
 		}
 		c.storage.initial.a = c.a
-		if c.request = &c.storage.initial; o != nil {
+		c.request = &c.storage.initial
+		if o != nil {
 			c.reentry = &reentrantAcquire{a: c.a, o: o}
 			c.request = c.reentry
 		}
@@ -289,7 +290,8 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 	c.unanswered = len(result.Unanswered) > 0
 	decoded, err := c.request.handleReply(reply, result)
 	c.a.traceRecovery()
-	if c.wasBusy = err == nil && !decoded.Acquired(); c.wasBusy {
+	c.wasBusy = err == nil && !decoded.Acquired()
+	if c.wasBusy {
 		if c.a.waiter == nil { // a waiter records its own refusals
 			c.pausedUntil = time.Now().Add(c.a.recordDelay(result.Sent))
 		}

@@ -74,7 +74,8 @@ func (c *Claim) Wait(ctx context.Context, options WaitOptions) (waited bool, err
 	} else {
 		c.pause()
 		w := a.newWaiter()
-		if c.hold, err = a.wait(w); err == nil {
+		c.hold, err = a.wait(w)
+		if err == nil {
 			waited, _ = w.lastOutcome()
 		}
 	}

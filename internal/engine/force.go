@@ -80,7 +80,8 @@ func ForceUnlock(ctx context.Context, targets ...ForceTarget) (freed []bool, err
 		return ops
 	}, false)
 	for i, t := range targets {
-		if errs[i] = err; err == nil {
+		errs[i] = err
+		if err == nil {
 			freed[i], errs[i] = t.Lock.parseForceReply(replies[i])
 		}
 	}

@@ -91,11 +91,13 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 			// rather than deeper in the call chain, so that a goroutine that does little
 			// else fits in the minimum stack of 2 KB. The runtime keeps half of that
 			// free, and select uses a third of the rest.
-			if a.waiter = a.joinLocalQueue(); a.waiter.role == waitline.Follower {
+			a.waiter = a.joinLocalQueue()
+			if a.waiter.role == waitline.Follower {
 				a.waiter.follow()
 			}
-			if h, err = a.wait(a.waiter); err != nil && a.watch.startOvertaking(a) {
-				err = nil
+			h, err = a.wait(a.waiter)
+			if err != nil && a.watch.startOvertaking(a) {
+				err = nil // the next iteration waits again
 			}
 		}
 	}

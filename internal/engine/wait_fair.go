@@ -135,7 +135,8 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 		w.mu.Unlock()
 		untilLate := never
 		if w.timeliness == inTime {
-			if untilLate = w.a.untilLate(time.Since(w.began)); untilLate <= 0 {
+			untilLate = w.a.untilLate(time.Since(w.began))
+			if untilLate <= 0 {
 				w.timeliness, retryNow = late, true
 			}
 		}

@@ -307,7 +307,10 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 			if h.required == len(members) && script.ClassOf(err) == script.Refused {
 				break // every member is required, so the other replies do not matter
 			}
-		} else if extended++; extended >= h.required && h.required < len(members) {
+			continue
+		}
+		extended++
+		if extended >= h.required && h.required < len(members) {
 			h.recordExtension(until, members)
 			succeeded.Store(true)
 			return h.Err()
@@ -443,7 +446,8 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 func unlockErrors(errs []error, holdLost bool) error {
 	masked := make([]error, len(errs))
 	for i, err := range errs {
-		if masked[i] = err; !holdLost && errors.Is(err, locking.ErrLost) {
+		masked[i] = err
+		if !holdLost && errors.Is(err, locking.ErrLost) {
 			masked[i] = errors.New(err.Error())
 		}
 	}

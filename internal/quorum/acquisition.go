@@ -135,7 +135,11 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 	defer a.releaseTurns(nil)
 	defer a.leaveOutage()
 	retry := a.Members[0].Claim.NewRetryState(name)
-	for gate := a.firstGate(); ; a.Span.Event(tracing.EventRetry) {
+	gate := a.firstGate()
+	for isRetry := false; ; isRetry = true {
+		if isRetry {
+			a.Span.Event(tracing.EventRetry)
+		}
 		for gate != nil {
 			var err error
 			if gate, err = a.awaitTurn(gate); err != nil {
@@ -153,11 +157,15 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 			return res.Hold, nil
 		case res.Refused != nil:
 			return nil, res.Refused
-		case a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)):
+		case a.singleAttempt:
+			return nil, a.waitError()
+		}
+		if giveUp := a.unrecognized.Record(a.blockedByErrorReplies(res)); giveUp {
 			return nil, a.waitError()
 		}
 		if !a.blockedByOwners(res) {
-			if a.releaseTurns(nil); !a.awaitRetry(&retry, res) {
+			a.releaseTurns(nil)
+			if !a.awaitRetry(&retry, res) {
 				return nil, a.waitError()
 			}
 			continue
@@ -175,7 +183,8 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 		if gate != nil {
 			continue
 		}
-		if a.releaseTurns(nil); !a.backOff(res.took) {
+		a.releaseTurns(nil)
+		if !a.backOff(res.took) {
 			return nil, a.waitError()
 		}
 	}
@@ -275,7 +284,8 @@ func (a *Acquisition) BlockingClaim() *engine.Claim {
 func (a *Acquisition) NameBusyMembers(err error) error {
 	var names []string
 	for _, m := range a.Members { // in the caller's order, not that of the replies
-		if l := m.Claim.Lock; slices.Contains(a.busyClaims, m.Claim) {
+		if slices.Contains(a.busyClaims, m.Claim) {
+			l := m.Claim.Lock
 			names = append(names, l.Server().Member(l.Name()))
 		}
 	}

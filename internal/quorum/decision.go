@@ -26,7 +26,8 @@ func (r *round) decide(force bool) (decided bool) {
 	if len(r.a.turns) > 0 && len(r.won) >= r.a.Majority {
 		r.mu.Unlock() // further votes can only add to the majority
 		lost := r.a.lostTurns()
-		if r.mu.Lock(); len(lost) > 0 {
+		r.mu.Lock()
+		if len(lost) > 0 {
 			r.decided, r.busy = true, append(r.busy, lost...) // the call waits for them again
 			return true
 		}

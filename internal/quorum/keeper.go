@@ -247,7 +247,8 @@ func newRestoringClaim(
 	}
 	var options locking.Acquire
 	if !isRenewed(h) {
-		if options.Lease = holding.LeaseTrustedUntil(h.TrustedUntil().Add(-delay)); options.Lease <= 0 {
+		options.Lease = holding.LeaseTrustedUntil(h.TrustedUntil().Add(-delay))
+		if options.Lease <= 0 {
 			return nil
 		}
 	}

@@ -42,7 +42,8 @@ func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
 	a.BlockingClaim().Blame(retry)
 	interrupted := a.wait.Err() != nil
 	retry.RecordError(a.lastErr, false)
-	if retry.LogIfProlonged(0); interrupted {
+	retry.LogIfProlonged(0)
+	if interrupted {
 		return false
 	}
 	queues := a.outageQueues()

@@ -107,7 +107,8 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 		select {
 		case <-r.changed:
 			r.withdrawIfSplit()
-			if r.mu.Lock(); r.mayGiveUp() && giveUp == nil {
+			r.mu.Lock()
+			if r.mayGiveUp() && giveUp == nil {
 				giveUp = time.After(r.grace())
 			}
 			r.mu.Unlock()
@@ -116,7 +117,8 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 		case <-r.ctx.Done():
 			r.decide(true)
 		case <-a.wait.Done():
-			if r.decide(true); r.hold == nil {
+			r.decide(true)
+			if r.hold == nil {
 				r.markStragglers()
 				r.cancel() // the remaining replies are no longer needed
 			}
@@ -150,7 +152,8 @@ func (r *round) startTimers(timeout time.Duration) {
 	timer = time.AfterFunc(timeout/2, func() {
 		r.mu.Lock()
 		expires := overdue && !r.lacksReplies() || ctx.Err() != nil
-		if overdue = !r.lacksReplies() || time.Since(r.start) < timeout; !expires {
+		overdue = !r.lacksReplies() || time.Since(r.start) < timeout
+		if !expires {
 			timer.Reset(timeout / 2)
 		}
 		r.mu.Unlock()
@@ -165,10 +168,12 @@ func (r *round) startTimers(timeout time.Duration) {
 
 // expect adds n to the counts of outstanding votes that include v.
 func (r *round) expect(v *vote, n int) {
-	if r.outstanding += n; v.wasUnresponsive {
+	r.outstanding += n
+	if v.wasUnresponsive {
 		return
 	}
-	if r.awaited += n; !v.wasSlow {
+	r.awaited += n
+	if !v.wasSlow {
 		r.prompt += n
 	}
 }

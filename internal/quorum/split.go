@@ -43,7 +43,8 @@ const (
 // withdrawIfSplit applies the rule withdraw. A released member no longer counts as a vote.
 func (r *round) withdrawIfSplit() {
 	var released []*engine.Claim
-	if r.mu.Lock(); r.onSplit == withdraw && r.withdrawn == nil && r.isSplit() {
+	r.mu.Lock()
+	if r.onSplit == withdraw && r.withdrawn == nil && r.isSplit() {
 		released, r.withdrawn, r.won = r.won, r.won, nil
 	}
 	r.mu.Unlock()

@@ -112,10 +112,11 @@ func (s *supervisor) run(ctx context.Context) bool {
 			pause = min(pause, time.Duration(s.probes)*backend.MinPollInterval)
 		}
 		// An ordinary probe takes up to two round trips, and must not delay the last one.
-		if left := time.Until(s.lastProbe); s.probes == 0 {
+		left := time.Until(s.lastProbe)
+		if s.probes == 0 {
 			pause = min(pause, left-s.a.pace().majority)
-		} else if last = pause+2*s.a.pace().majority >= left; last {
-			pause = left
+		} else if pause+2*s.a.pace().majority >= left {
+			pause, last = left, true
 		}
 		if !group.Sleep(ctx, pause) {
 			return false
@@ -128,7 +129,8 @@ func (s *supervisor) run(ctx context.Context) bool {
 			return false
 		}
 		s.probes++
-		switch s.verdict = verdict; verdict {
+		s.verdict = verdict
+		switch verdict {
 		case changeGate, runRound:
 			return true
 		case rest:
@@ -189,7 +191,8 @@ func (s *supervisor) readGate(ctx context.Context) (changed bool, err error) {
 	if history, _ := s.gate.history(); h.exists && h.same(history.stale) {
 		s.gate.avoid(h, history.since)
 	}
-	if changed = !h.exists || !h.same(s.holder); changed {
+	changed = !h.exists || !h.same(s.holder)
+	if changed {
 		s.holder, s.since, s.before = h, time.Now(), nil
 	}
 	return changed, nil
@@ -257,11 +260,13 @@ func (m *Member) readHolder(ctx context.Context, timeout time.Duration) (h holde
 		acl.deniesOwners.Store(true)
 		var ttl time.Duration
 		sent := time.Now()
-		if ttl, err = m.Claim.Lock.RemainingTTL(ctx); ttl > 0 {
+		ttl, err = m.Claim.Lock.RemainingTTL(ctx)
+		if ttl > 0 {
 			h.earliest, h.latest = sent.Add(ttl), time.Now().Add(ttl+time.Millisecond)
 		}
 	}
-	if h.exists = err == nil; errors.Is(err, locking.ErrNotHeld) {
+	h.exists = err == nil
+	if errors.Is(err, locking.ErrNotHeld) {
 		return h, nil
 	}
 	return h, err

@@ -113,7 +113,8 @@ func (r *round) count(v *vote, busy bool, err error) {
 		r.errs, v.failed = append(r.errs, err), true
 	}
 	last, h, wake := r.outstanding == 0, r.hold, !r.decided && (r.canDecide() || r.mayGiveUp() || r.isSplit())
-	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {
+	v.outcomeKnown = won || !v.Claim.MayBeLocked(err)
+	if !v.outcomeKnown {
 		v.unansweredUntil.Store(time.Now().Add(r.a.longestLease).UnixNano())
 	}
 	if h != nil && !late {
