@@ -9,7 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/multilock"
+	"github.com/holdfast-go/holdfast/redlock"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A foreignLock is a Lock that this library did not create.
@@ -21,7 +23,7 @@ type embeddedLock = holdfast.Lock // a field named Lock would hide the method
 // members, and lock nothing.
 func TestInvalidMembersFailEveryCall(t *testing.T) {
 	server := redistest.Start(t)
-	c, d, e := newClient(t, server.Addr()), newClient(t, server.Addr()), newClient(t, server.Addr())
+	c, d, e := groups.NewClient(t, server.Addr()), groups.NewClient(t, server.Addr()), groups.NewClient(t, server.Addr())
 	a, b := c.RLock("a"), c.RLock("b")
 	for _, test := range []struct {
 		name  string
@@ -40,7 +42,7 @@ func TestInvalidMembersFailEveryCall(t *testing.T) {
 		{"a quorum lock and one of its members", c.MultiLock(a, c.RedLock(a, d.RLock("a"), e.RLock("a"))), []string{`"a"`, "rlock", "a member of red(a, a, a)"}},
 		{"two quorum locks that share a member", c.MultiLock(c.RedLock(a, d.RLock("a"), e.RLock("a")), c.RedLock(b, d.RLock("b"), e.RLock("a"))), []string{`"a"`, "red(a, a, a)", "red(b, b, a)"}},
 		{"an invalid quorum lock", c.MultiLock(b, c.RedLock()), []string{"member 2", "no members"}},
-		{"a nil quorum lock", c.MultiLock((*multilock.Red)(nil), b), []string{"member 1", "nil"}},
+		{"a nil quorum lock", c.MultiLock((*redlock.Lock)(nil), b), []string{"member 1", "nil"}},
 		{"a quorum without members", c.RedLock(), []string{"quorum lock", "no members"}},
 		{"a quorum with nil", c.RedLock(a, d.RLock("a"), nil), []string{"member 3", "nil"}},
 		{"two quorum members of one client", c.RedLock(a, d.RLock("a"), d.RLock("b")), []string{"members 2 and 3", "same client"}},
@@ -50,7 +52,7 @@ func TestInvalidMembersFailEveryCall(t *testing.T) {
 		{"a quorum lock in a quorum", c.RedLock(a, c.RedLock(), e.RLock("a")), []string{"member 2", "Red"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			ctx := testContext(t)
+			ctx := groups.TestContext(t)
 			for op, err := range callEachMethod(ctx, test.lock) {
 				if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
 					t.Errorf("%s: got %v, want an error about the members", op, err)
@@ -88,19 +90,19 @@ func TestNestedMultiLocksAreFlattenedAndDeduplicated(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		c := newClient(t, server.Addr())
-		ctx := testContext(t)
+		c := groups.NewClient(t, server.Addr())
+		ctx := groups.TestContext(t)
 		l := c.MultiLock(c.MultiLock(c.RLock("a"), c.FairLock("f")), c.RLock("b"), c.RLock("a"), c.FairLock("f"))
 		if got, want := l.Name(), "multi(a, f, b)"; got != want {
 			t.Errorf("Name: got %s, want %s", got, want)
 		}
-		h := mustLock(t, l)
+		h := groups.MustLock(t, l)
 		for _, key := range []string{"a", "f", "b"} {
 			if got := server.Do(ctx, "HVALS", key).String(); !strings.HasSuffix(got, "[1]") {
 				t.Errorf("got %s, want a count of 1", got)
 			}
 		}
-		mustUnlock(t, h)
-		awaitEmpty(t, server)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, server)
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // Eight workers repeatedly lock random sets of names on two servers, in random order. No
@@ -27,11 +28,11 @@ func TestOverlappingMultiLocksExcludeEachOtherWithoutDeadlock(t *testing.T) {
 		servers := []*redistest.Server{redistest.Start(t), redistest.Start(t)}
 		names := []string{"a", "b", "c", "d", "e", "f"}
 		inside := make([]atomic.Int32, len(names))
-		ctx := testContext(t)
+		ctx := groups.TestContext(t)
 		var wg sync.WaitGroup
 		var turns [8]atomic.Int32
 		for i := range turns {
-			clients := []*holdfast.Client{newClient(t, servers[0].Addr()), newClient(t, servers[1].Addr())}
+			clients := []*holdfast.Client{groups.NewClient(t, servers[0].Addr()), groups.NewClient(t, servers[1].Addr())}
 			wg.Go(func() {
 				for range 15 {
 					set := rand.Perm(len(names))[:2+rand.IntN(3)]
@@ -82,19 +83,19 @@ func TestAcquisitionOrderIgnoresTheArgumentOrder(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
 		a, b := f.a.RLock("a"), f.b.RLock("b")
-		busy := mustLock(t, f.otherA.RLock("a"))
+		busy := groups.MustLock(t, f.otherA.RLock("a"))
 		for _, l := range []holdfast.Lock{f.a.MultiLock(a, b), f.a.MultiLock(b, a)} {
 			monitor := f.second.Monitor(t)
-			_, err := l.TryLock(testContext(t), 0, 0)
-			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			_, err := l.TryLock(groups.TestContext(t), 0, 0)
+			groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 			for _, line := range monitor() {
 				if strings.Contains(line, `"b"`) {
 					t.Errorf("%s: got %s on the second server, want no request", l.Name(), line)
 				}
 			}
 		}
-		mustUnlock(t, busy)
-		awaitEmpty(t, f.first, f.second)
+		groups.MustUnlock(t, busy)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -129,17 +130,17 @@ func TestTheWaitLimitCoversAllMembersTogether(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		const wait = time.Second
 		f := newPairFixture(t)
-		a, b := mustLock(t, f.otherA.RLock("a")), mustLock(t, f.otherB.RLock("b"))
+		a, b := groups.MustLock(t, f.otherA.RLock("a")), groups.MustLock(t, f.otherB.RLock("b"))
 		free := time.AfterFunc(wait*3/4, func() { _ = a.Unlock(context.Background()) })
 		defer free.Stop()
 		start := time.Now()
-		_, err := f.both().TryLock(testContext(t), wait, 0)
-		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		_, err := f.both().TryLock(groups.TestContext(t), wait, 0)
+		groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 		if took := time.Since(start); took < wait || took > wait+wait/2 {
 			t.Errorf("TryLock: got a duration of %v, want about %v", took, wait)
 		}
-		mustUnlock(t, b)
-		awaitEmpty(t, f.first, f.second)
+		groups.MustUnlock(t, b)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -149,16 +150,16 @@ func TestAFixedLeaseStartsOnceAllMembersAreHeld(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease = 3 * time.Second
 		f := newPairFixture(t)
-		delayed := newClientWithTimeout(t, f.proxy.Addr(), 10*time.Second)
+		delayed := groups.NewClientWithTimeout(t, f.proxy.Addr(), 10*time.Second)
 		l := f.a.MultiLock(f.a.RLock("a"), delayed.RLock("b"))
 		faultAcquires(f.proxy, faultproxy.DelayReply(time.Second))
 		start := time.Now()
-		h := mustLock(t, l, holdfast.WithLease(lease))
+		h := groups.MustLock(t, l, holdfast.WithLease(lease))
 		if took := time.Since(start); took < time.Second {
 			t.Errorf("Lock: got a duration of %v, want at least the second member's delay", took)
 		}
 		ttl := func(s *redistest.Server, key string) time.Duration {
-			ms, err := s.Do(testContext(t), "PTTL", key).Int64()
+			ms, err := s.Do(groups.TestContext(t), "PTTL", key).Int64()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -167,8 +168,8 @@ func TestAFixedLeaseStartsOnceAllMembersAreHeld(t *testing.T) {
 		if a, b := ttl(f.first, "a"), ttl(f.second, "b"); min(a, b) < lease-700*time.Millisecond {
 			t.Errorf("got leases %v and %v, want %v", a, b, lease)
 		}
-		mustUnlock(t, h)
-		awaitEmpty(t, f.first, f.second)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -178,17 +179,17 @@ func TestAMultiLockErrorMentionsTheDeadlineOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		c := newClient(t, server.Addr())
-		held := mustLock(t, newClient(t, server.Addr()).RLock("b"))
+		c := groups.NewClient(t, server.Addr())
+		held := groups.MustLock(t, groups.NewClient(t, server.Addr()).RLock("b"))
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		_, err := c.MultiLock(c.RLock("a"), c.RLock("b")).Lock(ctx)
-		wantErr(t, "Lock", err, context.DeadlineExceeded)
+		groups.WantErr(t, "Lock", err, context.DeadlineExceeded)
 		if n := strings.Count(err.Error(), context.DeadlineExceeded.Error()); n != 1 {
 			t.Errorf("got %q, want it to mention the deadline once, not %d times", err, n)
 		}
-		mustUnlock(t, held)
-		awaitEmpty(t, server)
+		groups.MustUnlock(t, held)
+		groups.AwaitEmpty(t, server)
 	})
 }
 
@@ -199,9 +200,9 @@ func TestAWaiterWithADeadServerDoesNotBlockAFairQueue(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
-		held := mustLock(t, f.otherB.FairLock("b"))
+		held := groups.MustLock(t, f.otherB.FairLock("b"))
 		monitor := f.second.Monitor(t)
-		ctx, cancel := context.WithCancel(testContext(t))
+		ctx, cancel := context.WithCancel(groups.TestContext(t))
 		ended := make(chan error, 1)
 		go func() {
 			_, err := f.a.MultiLock(f.a.RLock("a"), f.b.FairLock("b")).Lock(ctx)
@@ -210,17 +211,17 @@ func TestAWaiterWithADeadServerDoesNotBlockAFairQueue(t *testing.T) {
 		// The waiter makes three attempts: without queuing, to join the queue, and after it
 		// has subscribed. It then sleeps, and holds nothing on the other server.
 		redistest.Eventually(t, 5*time.Second, "the waiter is queued", func() bool {
-			return strings.Count(strings.Join(monitor(), "\n"), `"fairlock.acquire"`) >= 3 && countKeys(t, f.first, "a") == 0
+			return strings.Count(strings.Join(monitor(), "\n"), `"fairlock.acquire"`) >= 3 && groups.CountKeys(t, f.first, "a") == 0
 		})
 		f.first.Kill()
-		mustUnlock(t, held)
-		h, err := newClient(t, f.second.Addr()).FairLock("b").TryLock(testContext(t), 5*time.Second, 0)
-		wantErr(t, "TryLock of the free lock", err, nil)
+		groups.MustUnlock(t, held)
+		h, err := groups.NewClient(t, f.second.Addr()).FairLock("b").TryLock(groups.TestContext(t), 5*time.Second, 0)
+		groups.WantErr(t, "TryLock of the free lock", err, nil)
 		if h != nil {
-			mustUnlock(t, h)
+			groups.MustUnlock(t, h)
 		}
 		cancel()
-		wantErr(t, "the multi lock", <-ended, context.Canceled)
-		awaitEmpty(t, f.second)
+		groups.WantErr(t, "the multi lock", <-ended, context.Canceled)
+		groups.AwaitEmpty(t, f.second)
 	})
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 func TestMembersOnOneServerAreAcquiredAndReleasedInOneCallEach(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		c := newClient(t, server.Addr())
-		ctx := testContext(t)
+		c := groups.NewClient(t, server.Addr())
+		ctx := groups.TestContext(t)
 		l := c.MultiLock(c.RLock("a"), c.RLock("b"), c.RLock("c"))
 		// Load the scripts.
 		if err := l.Do(ctx, func(context.Context) error { return nil }); err != nil {
@@ -39,7 +40,7 @@ func TestMembersOnOneServerAreAcquiredAndReleasedInOneCallEach(t *testing.T) {
 			if got := server.Do(ctx, "EXISTS", "a", "b", "c").Val(); got != int64(0) {
 				t.Errorf("%s: got %v keys, want none", name, got)
 			}
-			if calls := countScriptCalls(monitor()); calls != 2 {
+			if calls := groups.CountScriptCalls(monitor()); calls != 2 {
 				t.Errorf("%s: got %d calls, want 2", name, calls)
 			}
 		}
@@ -54,8 +55,8 @@ func TestForceUnlockFreesTheMembersOnOneServerAtomically(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		c, operator := newClient(t, server.Addr()), newClient(t, server.Addr())
-		ctx := testContext(t)
+		c, operator := groups.NewClient(t, server.Addr()), groups.NewClient(t, server.Addr())
+		ctx := groups.TestContext(t)
 		if _, err := c.MultiLock(c.RLock("a"), c.FairLock("b")).Lock(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +72,7 @@ func TestForceUnlockFreesTheMembersOnOneServerAtomically(t *testing.T) {
 		if got := server.Do(ctx, "EXISTS", "a", "b", "c").Val(); got != int64(0) {
 			t.Errorf("got %v keys, want none", got)
 		}
-		if calls := countScriptCalls(monitor()); calls != 1 {
+		if calls := groups.CountScriptCalls(monitor()); calls != 1 {
 			t.Errorf("got %d calls, want 1", calls)
 		}
 		if freed, err := c.MultiLock(c.RLock("a"), c.RLock("b")).ForceUnlock(ctx); freed || err != nil {
@@ -88,23 +89,23 @@ func TestACrossSlotErrorSplitsTheBatchBySlot(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		for _, first := range []string{"TryLock", "Lock"} {
 			node := redistest.StartClusterNode(t)
-			c := newClient(t, node.Addr())
+			c := groups.NewClient(t, node.Addr())
 			l := c.MultiLock(c.RLock("a"), c.FairLock("b"), c.RLock("c"))
 			earlier := c.MultiLock(c.RLock("c"), c.RLock("a"))
 			if first == "Lock" {
-				mustUnlock(t, mustLock(t, l))
+				groups.MustUnlock(t, groups.MustLock(t, l))
 			}
 			for range 2 {
-				h, err := l.TryLock(testContext(t), 0, 0)
+				h, err := l.TryLock(groups.TestContext(t), 0, 0)
 				if err != nil {
 					t.Fatalf("%s first: TryLock: %v", first, err)
 				}
-				mustUnlock(t, h)
+				groups.MustUnlock(t, h)
 			}
-			if err := earlier.Do(testContext(t), func(context.Context) error { return nil }); err != nil {
+			if err := earlier.Do(groups.TestContext(t), func(context.Context) error { return nil }); err != nil {
 				t.Errorf("Do of a lock that was created before the split: %v", err)
 			}
-			awaitEmpty(t, node)
+			groups.AwaitEmpty(t, node)
 		}
 	})
 }
@@ -120,13 +121,13 @@ func TestSplittingABatchKeepsTheMembersAlreadyAcquired(t *testing.T) {
 			for node.Addr() < single.Addr() {
 				single, node = redistest.Start(t), redistest.StartClusterNode(t)
 			}
-			a, b := newClient(t, single.Addr()), newClient(t, node.Addr())
-			h, err := a.MultiLock(a.RLock("x"), b.RLock("a"), b.RLock("c")).TryLock(testContext(t), 0, 0)
+			a, b := groups.NewClient(t, single.Addr()), groups.NewClient(t, node.Addr())
+			h, err := a.MultiLock(a.RLock("x"), b.RLock("a"), b.RLock("c")).TryLock(groups.TestContext(t), 0, 0)
 			if err != nil {
 				t.Fatalf("TryLock: %v", err)
 			}
-			mustUnlock(t, h)
-			awaitEmpty(t, single, node)
+			groups.MustUnlock(t, h)
+			groups.AwaitEmpty(t, single, node)
 		}
 	})
 }
@@ -138,21 +139,21 @@ func TestALateDuplicateOfABatchAcquireLeavesTheHoldIntact(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
-		c := newClient(t, proxy.Addr())
-		held := mustLock(t, newClient(t, server.Addr()).FairLock("a"))
+		c := groups.NewClient(t, proxy.Addr())
+		held := groups.MustLock(t, groups.NewClient(t, server.Addr()).FairLock("a"))
 		monitor := server.Monitor(t)
 
 		got := make(chan holdfast.Hold, 1)
 		go func() {
-			h, err := c.MultiLock(c.FairLock("a"), c.RLock("b")).Lock(testContext(t))
+			h, err := c.MultiLock(c.FairLock("a"), c.RLock("b")).Lock(groups.TestContext(t))
 			if err != nil {
 				t.Errorf("Lock: %v", err)
 			}
 			got <- h
 		}()
 		redistest.Eventually(t, 5*time.Second, "the waiter is queued and subscribed", func() bool {
-			channels, _ := server.Do(testContext(t), "PUBSUB", "CHANNELS").StringSlice()
-			return len(channels) == 1 && server.Do(testContext(t), "LLEN", "redisson_lock_queue:{a}").Val() == int64(1)
+			channels, _ := server.Do(groups.TestContext(t), "PUBSUB", "CHANNELS").StringSlice()
+			return len(channels) == 1 && server.Do(groups.TestContext(t), "LLEN", "redisson_lock_queue:{a}").Val() == int64(1)
 		})
 		gate := make(chan struct{})
 		var gated atomic.Bool
@@ -162,7 +163,7 @@ func TestALateDuplicateOfABatchAcquireLeavesTheHoldIntact(t *testing.T) {
 			}
 			return faultproxy.Pass
 		})
-		mustUnlock(t, held)
+		groups.MustUnlock(t, held)
 		var h holdfast.Hold
 		select {
 		case h = <-got:
@@ -175,15 +176,15 @@ func TestALateDuplicateOfABatchAcquireLeavesTheHoldIntact(t *testing.T) {
 		before := countBatchAcquires(monitor())
 		close(gate)
 		redistest.Eventually(t, 5*time.Second, "the delayed acquire is executed", func() bool { return countBatchAcquires(monitor()) > before })
-		wantErr(t, "the hold", h.Err(), nil)
-		if n := countKeys(t, server, "a", "b"); n != 2 {
+		groups.WantErr(t, "the hold", h.Err(), nil)
+		if n := groups.CountKeys(t, server, "a", "b"); n != 2 {
 			t.Errorf("got %d members in Redis, want 2", n)
 		}
-		if count := server.Do(testContext(t), "HGET", "a", h.Owner()).Val(); count != "1" {
+		if count := server.Do(groups.TestContext(t), "HGET", "a", h.Owner()).Val(); count != "1" {
 			t.Errorf("hold count of the fair member's owner: got %v, want 1", count)
 		}
-		mustUnlock(t, h)
-		awaitEmpty(t, server)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, server)
 	})
 }
 

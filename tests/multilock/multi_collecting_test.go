@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A collectingFixture has a call of a multi lock that keeps "a" while it waits for the fair
@@ -25,25 +26,25 @@ const collectingFor = 2 * time.Second
 
 func startCollecting(t *testing.T, ctx context.Context, opts ...holdfast.AcquireOption) *collectingFixture {
 	f := &collectingFixture{loadFixture: newLoadFixture(t, 1, ms)}
-	f.server = f.servers[0]
+	f.server = f.Servers[0]
 	f.proxy = faultproxy.New(t, f.server.Addr(), 1)
-	f.client = newClient(t, f.proxy.Addr())
-	other := f.newProcess()[0]
-	held := mustLock(t, other.RLock("a"))
+	f.client = groups.NewClient(t, f.proxy.Addr())
+	other := f.NewProcess()[0]
+	held := groups.MustLock(t, other.RLock("a"))
 	f.call = fixture.StartWaiter(ctx, f.client.MultiLock(f.client.RLock("a"), f.client.FairLock("b")), opts...)
 	time.Sleep(400 * ms)
 	for range collectingFor / (50 * ms) {
-		f.callers.Go(func() {
-			wantErr(t, "a caller of b", other.FairLock("b").Do(t.Context(), func(context.Context) error {
+		f.Callers.Go(func() {
+			groups.WantErr(t, "a caller of b", other.FairLock("b").Do(t.Context(), func(context.Context) error {
 				time.Sleep(50 * ms)
 				return nil
 			}), nil)
 		})
 	}
 	time.Sleep(20 * ms)
-	mustUnlock(t, held)
+	groups.MustUnlock(t, held)
 	time.Sleep(200 * ms)
-	if countKeys(t, f.server, "a") != 1 {
+	if groups.CountKeys(t, f.server, "a") != 1 {
 		t.Fatal(`got "a" free, want the multi lock to keep it`)
 	}
 	return f
@@ -69,11 +70,11 @@ func (f *collectingFixture) ownerOf(key string) string {
 func (f *collectingFixture) wantLockedFor(d time.Duration) {
 	f.Helper()
 	time.Sleep(d - 20*ms)
-	if n := countKeys(f.T, f.server, "a", "b"); n != 2 {
+	if n := groups.CountKeys(f.T, f.server, "a", "b"); n != 2 {
 		f.Errorf("before %v: got %d members, want 2", d, n)
 	}
 	time.Sleep(40 * ms)
-	if n := countKeys(f.T, f.server, "a", "b"); n != 0 {
+	if n := groups.CountKeys(f.T, f.server, "a", "b"); n != 0 {
 		f.Errorf("after %v: got %d members, want 0", d, n)
 	}
 }
@@ -86,20 +87,20 @@ func TestACallThatEndsWhileItCollectsReleasesItsMembers(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			f := startCollecting(t, ctx, holdfast.WithWait(time.Second), holdfast.WithMinHold(time.Minute))
-			defer f.stop()
+			defer f.Stop()
 			switch name {
 			case "cancel":
 				cancel()
 			case "close":
-				wantErr(t, "Close", f.client.Close(), nil)
+				groups.WantErr(t, "Close", f.client.Close(), nil)
 			}
 			<-f.call.Done
-			wantErr(t, "Lock", f.call.Err, want)
-			if countKeys(t, f.server, "a") != 0 {
+			groups.WantErr(t, "Lock", f.call.Err, want)
+			if groups.CountKeys(t, f.server, "a") != 0 {
 				t.Error(`got "a" locked when the call returned, want it free`)
 			}
-			f.stop()
-			awaitEmpty(t, f.server)
+			f.Stop()
+			groups.AwaitEmpty(t, f.server)
 		})
 	}
 }
@@ -108,7 +109,7 @@ func TestALostReplyWhileCollectingLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := startCollecting(t, t.Context(), holdfast.WithWait(collectingFor+time.Second))
-		defer f.stop()
+		defer f.Stop()
 		open := make(chan struct{})
 		f.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
 			if cmd.Runs("fairlock.acquire") {
@@ -120,7 +121,7 @@ func TestALostReplyWhileCollectingLeavesNothingBehind(t *testing.T) {
 		if close(open); f.call.Err == nil {
 			t.Fatal("Lock: got a hold, want an error")
 		}
-		awaitEmpty(t, f.server)
+		groups.AwaitEmpty(t, f.server)
 	})
 }
 
@@ -129,14 +130,14 @@ func TestAMemberThatIsLostWhileOthersAreCollectedIsAcquiredAgain(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := startCollecting(t, t.Context())
-		defer f.stop()
+		defer f.Stop()
 		f.server.Do(t.Context(), "DEL", "a")
 		h := f.mustAcquire()
 		if got := f.ownerOf("a"); got != h.Owner() {
 			t.Errorf(`owner of "a": got %q, want %q`, got, h.Owner())
 		}
-		mustUnlock(t, h)
-		awaitEmpty(t, f.server)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, f.server)
 	})
 }
 
@@ -145,26 +146,26 @@ func TestAFixedLeaseCountsFromTheEndOfTheCollection(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := startCollecting(t, t.Context(), holdfast.WithLease(450*ms))
-		defer f.stop()
+		defer f.Stop()
 		kept := f.ownerOf("a")
 		h := f.mustAcquire()
 		if h.Owner() != kept {
 			t.Errorf(`owner of "a": got %q, want it to remain %q`, h.Owner(), kept)
 		}
 		f.wantLockedFor(450 * ms)
-		wantErr(t, "the hold", h.Err(), holdfast.ErrLost)
+		groups.WantErr(t, "the hold", h.Err(), holdfast.ErrLost)
 	})
 }
 
 func TestAMinimumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*collectingFixture, holdfast.Hold){
-		"Unlock": func(f *collectingFixture, h holdfast.Hold) { mustUnlock(f.T, h) },
+		"Unlock": func(f *collectingFixture, h holdfast.Hold) { groups.MustUnlock(f.T, h) },
 		"Close":  func(f *collectingFixture, _ holdfast.Hold) { _ = f.client.Close() },
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := startCollecting(t, t.Context(), holdfast.WithMinHold(time.Minute))
-			defer f.stop()
+			defer f.Stop()
 			end(f, f.mustAcquire())
 			f.wantLockedFor(time.Minute)
 		})
@@ -177,13 +178,13 @@ func TestAMaximumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := startCollecting(t, t.Context(), holdfast.WithMaxHold(9*time.Second))
-		defer f.stop()
+		defer f.Stop()
 		h := f.mustAcquire()
 		time.Sleep(9 * time.Second)
 		if ttl, _ := f.server.Do(t.Context(), "TTL", "a").Int(); ttl < 25 {
 			t.Errorf(`TTL of "a": got %d s, want it renewed`, ttl)
 		}
 		time.Sleep(30 * time.Second)
-		wantErr(t, "the hold", h.Err(), holdfast.ErrLost)
+		groups.WantErr(t, "the hold", h.Err(), holdfast.ErrLost)
 	})
 }

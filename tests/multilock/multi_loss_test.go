@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // One member's key is deleted, which a renewal detects. The context's cause, Err and
@@ -16,15 +17,15 @@ func TestALostMemberEndsTheHoldAndFreesTheOthers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t, holdfast.WithWatchdogTimeout(600*time.Millisecond))
-		h := mustLock(t, f.both())
-		ctx := h.Context(testContext(t))
-		f.second.Do(testContext(t), "DEL", "b")
+		h := groups.MustLock(t, f.both())
+		ctx := h.Context(groups.TestContext(t))
+		f.second.Do(groups.TestContext(t), "DEL", "b")
 		redistest.Await(t, 2*time.Second, "the hold ends", ctx.Done())
-		for op, err := range map[string]error{"cause": context.Cause(ctx), "Err": h.Err(), "Unlock": h.Unlock(testContext(t))} {
-			wantErr(t, op, err, holdfast.ErrLost)
-			wantErrText(t, op, err, `member "b"`)
+		for op, err := range map[string]error{"cause": context.Cause(ctx), "Err": h.Err(), "Unlock": h.Unlock(groups.TestContext(t))} {
+			groups.WantErr(t, op, err, holdfast.ErrLost)
+			groups.WantErrText(t, op, err, `member "b"`)
 		}
-		awaitEmpty(t, f.first, f.second)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -36,16 +37,16 @@ func TestUnlockDetectsALostMember(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		for _, lost := range []string{"a", "b"} {
 			f := newPairFixture(t)
-			h := mustLock(t, f.both(), holdfast.WithLease(20*time.Second))
+			h := groups.MustLock(t, f.both(), holdfast.WithLease(20*time.Second))
 			for _, s := range []*redistest.Server{f.first, f.second} {
-				s.Do(testContext(t), "DEL", lost)
+				s.Do(groups.TestContext(t), "DEL", lost)
 			}
-			wantErr(t, "Err", h.Err(), nil)
-			err := h.Unlock(testContext(t))
-			wantErr(t, "Unlock", err, holdfast.ErrLost)
-			wantErrText(t, "Unlock", err, `member "`+lost+`" on 127.0.0.1:`)
-			wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-			awaitEmpty(t, f.first, f.second)
+			groups.WantErr(t, "Err", h.Err(), nil)
+			err := h.Unlock(groups.TestContext(t))
+			groups.WantErr(t, "Unlock", err, holdfast.ErrLost)
+			groups.WantErrText(t, "Unlock", err, `member "`+lost+`" on 127.0.0.1:`)
+			groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+			groups.AwaitEmpty(t, f.first, f.second)
 		}
 	})
 }
@@ -58,19 +59,19 @@ func TestReentryIntoALostMultiHoldReturnsErrLost(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t, holdfast.WithWatchdogTimeout(time.Second))
 		l := f.a.MultiLock(f.a.RLock("a"), f.b.RLock("b"))
-		h := mustLock(t, l)
-		ctx := context.WithoutCancel(h.Context(testContext(t)))
-		if _, err := f.otherB.RLock("b").ForceUnlock(testContext(t)); err != nil {
+		h := groups.MustLock(t, l)
+		ctx := context.WithoutCancel(h.Context(groups.TestContext(t)))
+		if _, err := f.otherB.RLock("b").ForceUnlock(groups.TestContext(t)); err != nil {
 			t.Fatal(err)
 		}
 		redistest.Await(t, 5*time.Second, "the hold ends", h.Done())
-		next := mustLock(t, f.otherA.RLock("a"))
+		next := groups.MustLock(t, f.otherA.RLock("a"))
 		for _, inner := range []holdfast.Lock{l, f.a.RLock("a"), f.b.RLock("b")} {
 			_, err := inner.TryLock(ctx, 100*time.Millisecond, 0)
-			wantErr(t, "reentry of "+inner.Name(), err, holdfast.ErrLost)
+			groups.WantErr(t, "reentry of "+inner.Name(), err, holdfast.ErrLost)
 		}
-		mustUnlock(t, next)
-		awaitEmpty(t, f.first, f.second)
+		groups.MustUnlock(t, next)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -90,9 +91,9 @@ func TestAFailoverThatLosesAMemberEndsTheMultiHold(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
-	a, b, other := newSentinelClient(), newClient(t, server.Addr(), holdfast.WithWatchdogTimeout(lease)), newClient(t, server.Addr())
+	a, b, other := newSentinelClient(), groups.NewClient(t, server.Addr(), holdfast.WithWatchdogTimeout(lease)), groups.NewClient(t, server.Addr())
 	l := a.MultiLock(b.RLock("b"), a.RLock("a"))
-	h := mustLock(t, l)
+	h := groups.MustLock(t, l)
 	ctx := h.Context(context.Background())
 	waited := make(chan holdfast.Hold, 1)
 	go func() {
@@ -105,16 +106,16 @@ func TestAFailoverThatLosesAMemberEndsTheMultiHold(t *testing.T) {
 	old := sentinel.Master()
 	old.Kill()
 	// As if it had not reached the replica.
-	sentinel.WaitNewMaster(t, old).Do(testContext(t), "DEL", "a")
+	sentinel.WaitNewMaster(t, old).Do(groups.TestContext(t), "DEL", "a")
 	redistest.Await(t, lease+lease/2, "the hold ends", ctx.Done())
-	for op, err := range map[string]error{"cause": context.Cause(ctx), "Err": h.Err(), "Unlock": h.Unlock(testContext(t))} {
-		wantErr(t, op, err, holdfast.ErrLost)
-		wantErrText(t, op, err, `member "a": `) // a Sentinel client has no server address
+	for op, err := range map[string]error{"cause": context.Cause(ctx), "Err": h.Err(), "Unlock": h.Unlock(groups.TestContext(t))} {
+		groups.WantErr(t, op, err, holdfast.ErrLost)
+		groups.WantErrText(t, op, err, `member "a": `) // a Sentinel client has no server address
 	}
 	if h := <-waited; h != nil {
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 	}
-	mustUnlock(t, mustLock(t, l))
-	awaitEmpty(t, server)
+	groups.MustUnlock(t, groups.MustLock(t, l))
+	groups.AwaitEmpty(t, server)
 	sentinel.Master().AwaitCleanup(t, "a")
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // Most calls wait for more than 300 ms. Ten accounts allow 50 transfers a second.
@@ -14,21 +15,21 @@ func TestMultiLocksKeepTheirThroughputAtAPeak(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		var loops []*loop
+		defer f.Stop()
+		var loops []*groups.Loop
 		for range 2 {
-			p := f.newProcess()
-			accounts, names := p.members(10, plainMember)
+			p := f.NewProcess()
+			accounts, names := openMembers(p, 10, plainMember)
 			for range 24 {
-				loops = append(loops, f.repeat(0, func(ctx context.Context) error {
+				loops = append(loops, f.Repeat(0, func(ctx context.Context) error {
 					i := rand.Perm(len(accounts))
-					return p[0].MultiLock(accounts[i[0]], accounts[i[1]]).Do(ctx, f.work(100*ms, names[i[0]], names[i[1]]))
+					return p[0].MultiLock(accounts[i[0]], accounts[i[1]]).Do(ctx, f.Work(100*ms, names[i[0]], names[i[1]]))
 				}))
 			}
 		}
 		time.Sleep(time.Second)
-		if got := f.measure(5*time.Second, loops); got.perSecond < 32 {
-			t.Errorf("got %.0f transfers a second, want at least 32", got.perSecond)
+		if got := f.Measure(5*time.Second, loops); got.PerSecond < 32 {
+			t.Errorf("got %.0f transfers a second, want at least 32", got.PerSecond)
 		}
 	})
 }
@@ -38,18 +39,18 @@ func TestRivalMultiLocksAmongBusyMembersStillCollect(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
+		defer f.Stop()
 		f.keepMembersBusy(2, 3, plainMember, 40*ms)
-		p := f.newProcess()
-		locks, names := p.members(3, plainMember)
-		var loops []*loop
+		p := f.NewProcess()
+		locks, names := openMembers(p, 3, plainMember)
+		var loops []*groups.Loop
 		for range 8 {
-			loops = append(loops, f.repeat(time.Second/4, func(ctx context.Context) error {
-				return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...))
+			loops = append(loops, f.Repeat(time.Second/4, func(ctx context.Context) error {
+				return p[0].MultiLock(locks...).Do(ctx, f.Work(ms, names...))
 			}))
 		}
-		if got := f.measure(3*time.Second, loops); got.perSecond < 5 {
-			t.Errorf("got %.1f acquisitions a second, want at least 5", got.perSecond)
+		if got := f.Measure(3*time.Second, loops); got.PerSecond < 5 {
+			t.Errorf("got %.1f acquisitions a second, want at least 5", got.PerSecond)
 		}
 	})
 }
@@ -59,15 +60,15 @@ func TestABatchCollectsAmongItsClientsSmallMultiLocks(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		p := f.newProcess()
-		locks, names := p.members(4, plainMember)
+		defer f.Stop()
+		p := f.NewProcess()
+		locks, names := openMembers(p, 4, plainMember)
 		for i := range 16 {
 			small := p[0].MultiLock(locks[i%4], plainMember(p, 4+i))
-			f.repeat(0, func(ctx context.Context) error { return small.Do(ctx, f.work(40*ms, names[i%4])) })
+			f.Repeat(0, func(ctx context.Context) error { return small.Do(ctx, f.Work(40*ms, names[i%4])) })
 		}
 		time.Sleep(100 * ms)
-		took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
+		took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.Work(ms, names...)) })
 		if took > time.Second {
 			t.Errorf("got a wait of %v, want at most 1s", took)
 		}

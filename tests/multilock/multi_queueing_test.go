@@ -9,13 +9,14 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // queueAt starts n callers, in order, that each hold l once for 100 ms.
 func (f *loadFixture) queueAt(l holdfast.Lock, n int) {
 	for range n {
-		f.callers.Go(func() {
-			_ = l.Do(f.ctx, func(context.Context) error { // fails when the fixture stops
+		f.Callers.Go(func() {
+			_ = l.Do(f.Ctx, func(context.Context) error { // fails when the fixture stops
 				time.Sleep(100 * ms)
 				return nil
 			})
@@ -31,7 +32,7 @@ func (f *loadFixture) wantHoldWithin(limit time.Duration, call *fixture.Waiter) 
 	if call.Err != nil {
 		f.Fatalf("Lock: got %v, want nil", call.Err)
 	}
-	mustUnlock(f.T, call.Hold)
+	groups.MustUnlock(f.T, call.Hold)
 }
 
 func TestAMultiLockInAMovingQueueKeepsItsPlaceAndNoOtherMember(t *testing.T) {
@@ -41,16 +42,16 @@ func TestAMultiLockInAMovingQueueKeepsItsPlaceAndNoOtherMember(t *testing.T) {
 			servers, busy := 1+i/2, i%2
 			redistest.RunVirtual(t, fmt.Sprintf("%s, %d servers, member %d", name, servers, busy), func(t *testing.T) {
 				f := newLoadFixture(t, servers, ms)
-				defer f.stop()
-				p := f.newProcess()
-				members, _ := p.members(2, open)
+				defer f.Stop()
+				p := f.NewProcess()
+				members, _ := openMembers(p, 2, open)
 				f.queueAt(members[busy], 8)
-				call := fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+				call := fixture.StartWaiter(f.Ctx, p[0].MultiLock(members...))
 				time.Sleep(50 * ms)
 				f.queueAt(members[busy], 5)
 				for range 6 {
 					time.Sleep(100 * ms)
-					if locked, err := members[1-busy].IsLocked(f.ctx); locked || err != nil {
+					if locked, err := members[1-busy].IsLocked(f.Ctx); locked || err != nil {
 						t.Fatalf("IsLocked of the other member: got %v %v, want false", locked, err)
 					}
 				}
@@ -73,15 +74,15 @@ func TestAMultiLockQueuesAgainOnlyAtALaterFairMember(t *testing.T) {
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := newLoadFixture(t, 1, ms)
-			defer f.stop()
-			p := f.newProcess()
-			members, _ := p.members(2, c.open)
+			defer f.Stop()
+			p := f.NewProcess()
+			members, _ := openMembers(p, 2, c.open)
 			f.queueAt(members[c.queued], 10)
-			call := fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+			call := fixture.StartWaiter(f.Ctx, p[0].MultiLock(members...))
 			time.Sleep(20 * ms)
 			f.queueAt(members[c.queued], 10)
-			f.keepBusy(members[1-c.queued], 50*ms)
-			f.keepBusy(members[1-c.queued], 50*ms)
+			f.KeepBusy(members[1-c.queued], 50*ms)
+			f.KeepBusy(members[1-c.queued], 50*ms)
 			f.wantHoldWithin(c.passes*time.Second+500*ms, call)
 		})
 	}
@@ -93,20 +94,20 @@ func TestACollectingMultiLockTakesFreeMembersTogether(t *testing.T) {
 	for _, servers := range []int{1, 3} {
 		redistest.RunVirtual(t, fmt.Sprint(servers, " servers"), func(t *testing.T) {
 			f := newLoadFixture(t, servers, 4*ms)
-			defer f.stop()
-			spread := func(p process, i int) holdfast.Lock { return p[i*servers/120].RLock(memberName(i)) }
-			p, other := f.newProcess(), f.newProcess()
-			members, _ := p.members(120, spread)
-			first := mustLock(t, spread(other, 1))
-			call := fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+			defer f.Stop()
+			spread := func(p groups.Process, i int) holdfast.Lock { return p[i*servers/120].RLock(memberName(i)) }
+			p, other := f.NewProcess(), f.NewProcess()
+			members, _ := openMembers(p, 120, spread)
+			first := groups.MustLock(t, spread(other, 1))
+			call := fixture.StartWaiter(f.Ctx, p[0].MultiLock(members...))
 			time.Sleep(500 * ms)
-			second := mustLock(t, spread(other, 60))
-			mustUnlock(t, first)
+			second := groups.MustLock(t, spread(other, 60))
+			groups.MustUnlock(t, first)
 			time.Sleep(50 * ms)
-			if locked, err := spread(other, 59).IsLocked(f.ctx); !locked || err != nil {
+			if locked, err := spread(other, 59).IsLocked(f.Ctx); !locked || err != nil {
 				t.Errorf("IsLocked of the member before the busy one: got %v %v, want true", locked, err)
 			}
-			mustUnlock(t, second)
+			groups.MustUnlock(t, second)
 			f.wantHoldWithin(5*4*ms, call) // the busy member, the others, and their renewal
 		})
 	}
@@ -114,16 +115,16 @@ func TestACollectingMultiLockTakesFreeMembersTogether(t *testing.T) {
 
 // startCollectingBehind starts a call of n members that has to collect them, and returns
 // another process's holds of the busy ones.
-func (f *loadFixture) startCollectingBehind(p process, n int, busy ...int) (call *fixture.Waiter, holds []holdfast.Hold) {
-	other := f.newProcess()
-	members, _ := p.members(n, plainMember)
-	first := mustLock(f.T, plainMember(other, 0))
-	call = fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+func (f *loadFixture) startCollectingBehind(p groups.Process, n int, busy ...int) (call *fixture.Waiter, holds []holdfast.Hold) {
+	other := f.NewProcess()
+	members, _ := openMembers(p, n, plainMember)
+	first := groups.MustLock(f.T, plainMember(other, 0))
+	call = fixture.StartWaiter(f.Ctx, p[0].MultiLock(members...))
 	time.Sleep(500 * ms)
 	for _, i := range busy {
-		holds = append(holds, mustLock(f.T, plainMember(other, i)))
+		holds = append(holds, groups.MustLock(f.T, plainMember(other, i)))
 	}
-	mustUnlock(f.T, first)
+	groups.MustUnlock(f.T, first)
 	return call, holds
 }
 
@@ -133,15 +134,15 @@ func TestCollectingDoesNotRepeatRequestsForFreeMembers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		call, holds := f.startCollectingBehind(f.newProcess(holdfast.WithoutBatching()), 60, 5, 15, 25, 35, 45)
-		before := f.requestCount()
+		defer f.Stop()
+		call, holds := f.startCollectingBehind(f.NewProcess(holdfast.WithoutBatching()), 60, 5, 15, 25, 35, 45)
+		before := f.RequestCount()
 		for _, h := range holds {
 			time.Sleep(100 * ms)
-			mustUnlock(t, h)
+			groups.MustUnlock(t, h)
 		}
 		<-call.Done
-		if got := f.requestCount() - before; got > 5*60 {
+		if got := f.RequestCount() - before; got > 5*60 {
 			t.Errorf("got %d requests, want about four for each of 60 members", got)
 		}
 		f.wantHoldWithin(ms, call)
@@ -154,16 +155,16 @@ func TestALargeMultiLockKeepsTheGlobalOrderAfterOneBackOff(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		call, holds := f.startCollectingBehind(f.newProcess(), 5, 3)
+		defer f.Stop()
+		call, holds := f.startCollectingBehind(f.NewProcess(), 5, 3)
 		time.Sleep(400 * ms)
-		earlier := mustLock(t, plainMember(f.newProcess(), 1))
-		mustUnlock(t, holds[0])
+		earlier := groups.MustLock(t, plainMember(f.NewProcess(), 1))
+		groups.MustUnlock(t, holds[0])
 		time.Sleep(50 * ms)
-		if countKeys(t, f.servers[0], memberName(3)) != 0 {
+		if groups.CountKeys(t, f.Servers[0], memberName(3)) != 0 {
 			t.Error("got member 3 locked, want it free while the call waits for member 1")
 		}
-		mustUnlock(t, earlier)
+		groups.MustUnlock(t, earlier)
 		f.wantHoldWithin(20*ms, call)
 	})
 }
@@ -173,19 +174,19 @@ func TestACallerBehindBlockedMultiLocksReportsABusyLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, 2*ms)
-		defer f.stop()
-		c, other := f.newProcess()[0], f.newProcess()[0]
+		defer f.Stop()
+		c, other := f.NewProcess()[0], f.NewProcess()[0]
 		multi := c.MultiLock(c.RLock("a"), c.RLock("z"))
 		f.queueAt(other.RLock("a"), 1)
 		time.Sleep(20 * ms)
-		mustUnlock(t, mustLock(t, multi))
-		mustLock(t, other.RLock("z"))
+		groups.MustUnlock(t, groups.MustLock(t, multi))
+		groups.MustLock(t, other.RLock("z"))
 		for range 20 {
-			f.keepBusy(multi, ms)
+			f.KeepBusy(multi, ms)
 		}
 		time.Sleep(ms)
-		_, err := c.RLock("a").TryLock(f.ctx, 20*ms, 0)
-		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		_, err := c.RLock("a").TryLock(f.Ctx, 20*ms, 0)
+		groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 	})
 }
 
@@ -194,8 +195,8 @@ func TestAFailedMultiLockLeavesTheCallersLease(t *testing.T) {
 	for _, name := range []string{"same server", "other server", "fair", "quorum", "read within write"} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := newLoadFixture(t, 3, ms)
-			defer f.stop()
-			p := f.newProcess()
+			defer f.Stop()
+			p := f.NewProcess()
 			var own, member holdfast.Lock = p[0].RLock("a"), p[0].RLock("a")
 			busy := []holdfast.Lock{p[0].FairLock("y"), p[0].FairLock("z")}
 			switch name {
@@ -204,24 +205,24 @@ func TestAFailedMultiLockLeavesTheCallersLease(t *testing.T) {
 			case "fair":
 				own, member = p[0].FairLock("a"), p[0].FairLock("a")
 			case "quorum":
-				own, member, busy[1] = p.quorum("a"), p.quorum("a"), p.quorum("z")
+				own, member, busy[1] = p.Quorum("a"), p.Quorum("a"), p.Quorum("z")
 			case "read within write":
 				own, member = p[0].ReadWriteLock("a").WriteLock(), p[0].ReadWriteLock("a").ReadLock()
 			}
-			outer, err := own.TryLock(f.ctx, 0, 2*time.Second)
-			wantErr(t, "the caller's own lock", err, nil)
+			outer, err := own.TryLock(f.Ctx, 0, 2*time.Second)
+			groups.WantErr(t, "the caller's own lock", err, nil)
 			f.queueAt(busy[0], 4)
-			time.AfterFunc(200*ms, func() { _, _ = busy[1].TryLock(f.ctx, 0, time.Minute) })
+			time.AfterFunc(200*ms, func() { _, _ = busy[1].TryLock(f.Ctx, 0, time.Minute) })
 			for _, wait := range []time.Duration{0, time.Second} {
-				_, err = p[0].MultiLock(member, busy[0], busy[1]).TryLock(outer.Context(f.ctx), wait, 0)
-				wantErr(t, "the multi lock", err, holdfast.ErrNotAcquired)
+				_, err = p[0].MultiLock(member, busy[0], busy[1]).TryLock(outer.Context(f.Ctx), wait, 0)
+				groups.WantErr(t, "the multi lock", err, holdfast.ErrNotAcquired)
 			}
-			wantErr(t, "the caller's hold during its lease", outer.Err(), nil)
-			if ttl, err := own.RemainingTTL(f.ctx); ttl > time.Second || err != nil {
+			groups.WantErr(t, "the caller's hold during its lease", outer.Err(), nil)
+			if ttl, err := own.RemainingTTL(f.Ctx); ttl > time.Second || err != nil {
 				t.Errorf("the caller's TTL: got %v %v, want under 1s", ttl, err)
 			}
 			time.Sleep(1100 * ms)
-			wantErr(t, "the caller's hold after its lease", outer.Err(), holdfast.ErrLost)
+			groups.WantErr(t, "the caller's hold after its lease", outer.Err(), holdfast.ErrLost)
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // The member's hold has a count of 2, and keeps its key after the multi lock is unlocked.
@@ -18,22 +19,22 @@ func TestAMemberReenteredInsideAMultiHoldOutlivesIt(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
 		a, l := f.a.RLock("a"), f.both()
-		outer := mustLock(t, l)
-		ctx := outer.Context(testContext(t))
-		inner := mustLockWith(t, ctx, a)
+		outer := groups.MustLock(t, l)
+		ctx := outer.Context(groups.TestContext(t))
+		inner := groups.MustLockWith(t, ctx, a)
 		if inner.Count() != 2 {
 			t.Errorf("the member's count: got %d, want 2", inner.Count())
 		}
 		if n, err := l.HoldCount(ctx); n != 1 || err != nil {
 			t.Errorf("HoldCount: got %d %v, want 1, the smallest", n, err)
 		}
-		mustUnlock(t, outer)
-		if a, b := countKeys(t, f.first, "a"), countKeys(t, f.second, "b"); a != 1 || b != 0 {
+		groups.MustUnlock(t, outer)
+		if a, b := groups.CountKeys(t, f.first, "a"), groups.CountKeys(t, f.second, "b"); a != 1 || b != 0 {
 			t.Errorf("after the multi lock's Unlock: got keys %d and %d, want 1 and 0", a, b)
 		}
-		wantErr(t, "the member's hold", inner.Err(), nil)
-		mustUnlock(t, inner)
-		awaitEmpty(t, f.first, f.second)
+		groups.WantErr(t, "the member's hold", inner.Err(), nil)
+		groups.MustUnlock(t, inner)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -43,23 +44,23 @@ func TestAMultiLockReentersAMemberThatIsAlreadyHeld(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
-		outer := mustLock(t, f.a.RLock("a"))
-		ctx := outer.Context(testContext(t))
+		outer := groups.MustLock(t, f.a.RLock("a"))
+		ctx := outer.Context(groups.TestContext(t))
 		l := f.both()
 		if held, err := l.IsHeld(ctx); held || err != nil {
 			t.Errorf("IsHeld with one member: got %v %v, want false", held, err)
 		}
-		inner := mustLockWith(t, ctx, l)
+		inner := groups.MustLockWith(t, ctx, l)
 		if inner.Count() != 1 {
 			t.Errorf("count: got %d, want 1, the smallest", inner.Count())
 		}
-		mustUnlock(t, outer)
-		wantErr(t, "the multi hold", inner.Err(), nil)
-		if a, b := countKeys(t, f.first, "a"), countKeys(t, f.second, "b"); a != 1 || b != 1 {
+		groups.MustUnlock(t, outer)
+		groups.WantErr(t, "the multi hold", inner.Err(), nil)
+		if a, b := groups.CountKeys(t, f.first, "a"), groups.CountKeys(t, f.second, "b"); a != 1 || b != 1 {
 			t.Errorf("after the member's Unlock: got keys %d and %d, want both", a, b)
 		}
-		mustUnlock(t, inner)
-		awaitEmpty(t, f.first, f.second)
+		groups.MustUnlock(t, inner)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -69,12 +70,12 @@ func TestBatchedReleasesKeepEachMembersHoldCount(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		c := newClient(t, server.Addr())
+		c := groups.NewClient(t, server.Addr())
 		names := []string{"a", "b", "c"}
 		l := c.MultiLock(c.RLock("a"), c.RLock("b"), c.RLock("c"))
 		counts := func() (all []string) {
 			for _, name := range names {
-				count, _ := server.Do(testContext(t), "HVALS", name).StringSlice()
+				count, _ := server.Do(groups.TestContext(t), "HVALS", name).StringSlice()
 				all = append(all, strings.Join(count, "+"))
 			}
 			return all
@@ -85,21 +86,21 @@ func TestBatchedReleasesKeepEachMembersHoldCount(t *testing.T) {
 				t.Errorf("hold counts in Redis: got %q, want %q", got, want)
 			}
 		}
-		outer := mustLock(t, l)
-		inner := mustLockWith(t, outer.Context(testContext(t)), l)
-		memberHold := mustLockWith(t, inner.Context(testContext(t)), c.RLock("b"))
+		outer := groups.MustLock(t, l)
+		inner := groups.MustLockWith(t, outer.Context(groups.TestContext(t)), l)
+		memberHold := groups.MustLockWith(t, inner.Context(groups.TestContext(t)), c.RLock("b"))
 		expect("2", "3", "2")
-		mustUnlock(t, inner)
+		groups.MustUnlock(t, inner)
 		expect("1", "2", "1")
-		mustUnlock(t, outer)
+		groups.MustUnlock(t, outer)
 		expect("", "1", "")
-		both := mustLockWith(t, memberHold.Context(testContext(t)), l)
+		both := groups.MustLockWith(t, memberHold.Context(groups.TestContext(t)), l)
 		expect("1", "2", "1")
-		mustUnlock(t, both)
+		groups.MustUnlock(t, both)
 		expect("", "1", "")
-		wantErr(t, "the member's own hold", memberHold.Err(), nil)
-		mustUnlock(t, memberHold)
-		awaitEmpty(t, server)
+		groups.WantErr(t, "the member's own hold", memberHold.Err(), nil)
+		groups.MustUnlock(t, memberHold)
+		groups.AwaitEmpty(t, server)
 	})
 }
 
@@ -110,21 +111,21 @@ func TestRollingBackAReentryKeepsTheOuterHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
-		outer := mustLock(t, f.a.RLock("a"))
-		busy := mustLock(t, f.otherB.RLock("b"))
-		busyOnSameServer := mustLock(t, f.otherA.RLock("c"))
-		ctx := outer.Context(testContext(t))
+		outer := groups.MustLock(t, f.a.RLock("a"))
+		busy := groups.MustLock(t, f.otherB.RLock("b"))
+		busyOnSameServer := groups.MustLock(t, f.otherA.RLock("c"))
+		ctx := outer.Context(groups.TestContext(t))
 		for _, l := range []holdfast.Lock{f.both(), f.a.MultiLock(f.a.RLock("c"), f.a.RLock("a"))} {
 			_, err := l.TryLock(ctx, 0, 0)
-			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 			redistest.Eventually(t, 2*time.Second, "the count is 1 again", func() bool {
-				return strings.HasSuffix(f.first.Do(testContext(t), "HVALS", "a").String(), "[1]")
+				return strings.HasSuffix(f.first.Do(groups.TestContext(t), "HVALS", "a").String(), "[1]")
 			})
 		}
-		wantErr(t, "the hold", outer.Err(), nil)
-		mustUnlock(t, outer)
-		mustUnlock(t, busy)
-		mustUnlock(t, busyOnSameServer)
-		awaitEmpty(t, f.first, f.second)
+		groups.WantErr(t, "the hold", outer.Err(), nil)
+		groups.MustUnlock(t, outer)
+		groups.MustUnlock(t, busy)
+		groups.MustUnlock(t, busyOnSameServer)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }

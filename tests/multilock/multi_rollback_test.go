@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // The member on the second server is busy. Each TryLock returns ErrNotAcquired, and the
@@ -19,14 +20,14 @@ func TestABusyMemberRollsBackTheOther(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
-		busy := mustLock(t, f.otherB.RLock("b"))
+		busy := groups.MustLock(t, f.otherB.RLock("b"))
 		for range 3 {
-			_, err := f.both().TryLock(testContext(t), 0, 0)
-			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			_, err := f.both().TryLock(groups.TestContext(t), 0, 0)
+			groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 		}
-		redistest.Eventually(t, time.Second, "the first member is rolled back", func() bool { return countKeys(t, f.first, "a") == 0 })
-		mustUnlock(t, busy)
-		awaitEmpty(t, f.first, f.second)
+		redistest.Eventually(t, time.Second, "the first member is rolled back", func() bool { return groups.CountKeys(t, f.first, "a") == 0 })
+		groups.MustUnlock(t, busy)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -37,21 +38,21 @@ func TestRollbackReleasesEveryAcquiredMember(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
 		third := redistest.Start(t)
-		c, other := newClient(t, third.Addr()), newClient(t, third.Addr())
+		c, other := groups.NewClient(t, third.Addr()), groups.NewClient(t, third.Addr())
 		for _, where := range []struct {
 			name string
 			hold *holdfast.Client
 			key  string
 		}{{"first", f.otherA, "a"}, {"second", f.otherB, "b"}, {"third", other, "c"}} {
-			busy := mustLock(t, where.hold.RLock(where.key))
+			busy := groups.MustLock(t, where.hold.RLock(where.key))
 			l := f.a.MultiLock(f.a.RLock("a"), f.b.RLock("b"), c.RLock("c"))
 			// Concurrently at first, then in order.
-			_, err := l.TryLock(testContext(t), 100*time.Millisecond, 0)
-			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
-			_, err = l.TryLock(testContext(t), 0, 0)
-			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
-			mustUnlock(t, busy)
-			awaitEmpty(t, f.first, f.second, third)
+			_, err := l.TryLock(groups.TestContext(t), 100*time.Millisecond, 0)
+			groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			_, err = l.TryLock(groups.TestContext(t), 0, 0)
+			groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			groups.MustUnlock(t, busy)
+			groups.AwaitEmpty(t, f.first, f.second, third)
 		}
 	})
 }
@@ -61,15 +62,15 @@ func TestABusyMemberLeavesNoKeysOnASingleServer(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		c, other := newClient(t, server.Addr()), newClient(t, server.Addr())
-		busy := mustLock(t, other.FairLock("c"))
-		_, err := c.MultiLock(c.RLock("a"), c.FairLock("b"), c.FairLock("c"), c.RLock("d")).TryLock(testContext(t), 0, 0)
-		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
-		if n := server.Do(testContext(t), "DBSIZE").Val(); n != int64(1) {
+		c, other := groups.NewClient(t, server.Addr()), groups.NewClient(t, server.Addr())
+		busy := groups.MustLock(t, other.FairLock("c"))
+		_, err := c.MultiLock(c.RLock("a"), c.FairLock("b"), c.FairLock("c"), c.RLock("d")).TryLock(groups.TestContext(t), 0, 0)
+		groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		if n := server.Do(groups.TestContext(t), "DBSIZE").Val(); n != int64(1) {
 			t.Errorf("got %v keys, want only the busy member's", n)
 		}
-		mustUnlock(t, busy)
-		awaitEmpty(t, server)
+		groups.MustUnlock(t, busy)
+		groups.AwaitEmpty(t, server)
 	})
 }
 
@@ -86,21 +87,21 @@ func TestAnUnansweredAcquireIsRolledBack(t *testing.T) {
 				"one server":  f.b.MultiLock(f.b.RLock("c"), f.b.RLock("b")),
 			} {
 				faultAcquires(f.proxy, d)
-				_, err := l.TryLock(testContext(t), 0, 0)
+				_, err := l.TryLock(groups.TestContext(t), 0, 0)
 				f.proxy.Decide(nil)
 				if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
 					t.Errorf("%s: got %v, want an error other than ErrNotAcquired", name, err)
 				}
-				wantErrText(t, name, err, `member "b"`)
-				awaitEmpty(t, f.first, f.second)
+				groups.WantErrText(t, name, err, `member "b"`)
+				groups.AwaitEmpty(t, f.first, f.second)
 
 				f.proxy.OnNew("EVALSHA", d) // a call that waits retries
-				h := mustLock(t, l)
+				h := groups.MustLock(t, l)
 				if h.Count() != 1 {
 					t.Errorf("%s: got count %d, want 1", name, h.Count())
 				}
-				mustUnlock(t, h)
-				awaitEmpty(t, f.first, f.second)
+				groups.MustUnlock(t, h)
+				groups.AwaitEmpty(t, f.first, f.second)
 			}
 		})
 	}
@@ -112,23 +113,23 @@ func TestAWaitingMultiLockHoldsNoMember(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
-		busy := mustLock(t, f.otherB.RLock("b"))
-		ctx, cancel := context.WithCancel(testContext(t))
+		busy := groups.MustLock(t, f.otherB.RLock("b"))
+		ctx, cancel := context.WithCancel(groups.TestContext(t))
 		got := make(chan error, 1)
 		go func() {
 			_, err := f.both().Lock(ctx)
 			got <- err
 		}()
 		redistest.Eventually(t, 5*time.Second, "the waiter subscribes", func() bool {
-			channels, err := f.second.Do(testContext(t), "PUBSUB", "CHANNELS").StringSlice()
+			channels, err := f.second.Do(groups.TestContext(t), "PUBSUB", "CHANNELS").StringSlice()
 			return err == nil && len(channels) > 0
 		})
-		redistest.Eventually(t, time.Second, "the free member is released", func() bool { return countKeys(t, f.first, "a") == 0 })
+		redistest.Eventually(t, time.Second, "the free member is released", func() bool { return groups.CountKeys(t, f.first, "a") == 0 })
 		for range 20 {
-			h, err := f.otherA.RLock("a").TryLock(testContext(t), 0, 0)
-			wantErr(t, "TryLock of the member that is free", err, nil)
+			h, err := f.otherA.RLock("a").TryLock(groups.TestContext(t), 0, 0)
+			groups.WantErr(t, "TryLock of the member that is free", err, nil)
 			if h != nil {
-				mustUnlock(t, h)
+				groups.MustUnlock(t, h)
 			}
 			time.Sleep(5 * time.Millisecond)
 		}
@@ -136,8 +137,8 @@ func TestAWaitingMultiLockHoldsNoMember(t *testing.T) {
 		if err := <-got; !errors.Is(err, context.Canceled) {
 			t.Errorf("Lock: got %v, want context.Canceled", err)
 		}
-		mustUnlock(t, busy)
-		awaitEmpty(t, f.first, f.second)
+		groups.MustUnlock(t, busy)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -152,9 +153,9 @@ func TestAnAcquireInFlightAtTheDeadlineIsRolledBack(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 		defer cancel()
 		_, err := f.both().Lock(ctx)
-		wantErr(t, "Lock", err, context.DeadlineExceeded)
+		groups.WantErr(t, "Lock", err, context.DeadlineExceeded)
 		close(gate)
-		awaitEmpty(t, f.first, f.second)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -167,11 +168,11 @@ func TestAWaiterDoesNotContendWithItsOwnRollback(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		for range 2 {
 			f := newPairFixture(t)
-			holder := mustLock(t, f.otherB.FairLock("b"))
+			holder := groups.MustLock(t, f.otherB.FairLock("b"))
 			monitor := f.first.Monitor(t)
 			waiter := make(chan error, 1)
 			go func() {
-				waiter <- f.a.MultiLock(f.a.RLock("a"), f.b.FairLock("b")).Do(testContext(t), func(context.Context) error { return nil })
+				waiter <- f.a.MultiLock(f.a.RLock("a"), f.b.FairLock("b")).Do(groups.TestContext(t), func(context.Context) error { return nil })
 			}()
 			redistest.Eventually(t, 5*time.Second, "the waiter is queued", func() bool {
 				n, err := f.second.Do(t.Context(), "LLEN", keys.Queue("b")).Int()
@@ -187,11 +188,11 @@ func TestAWaiterDoesNotContendWithItsOwnRollback(t *testing.T) {
 			if taken > 3 {
 				t.Errorf("got %d acquires of the free member during the wait, want at most 3", taken)
 			}
-			mustUnlock(t, holder)
+			groups.MustUnlock(t, holder)
 			if err := <-waiter; err != nil {
 				t.Error(err)
 			}
-			awaitEmpty(t, f.first, f.second)
+			groups.AwaitEmpty(t, f.first, f.second)
 		}
 	})
 }

@@ -11,26 +11,27 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // openMember returns the i-th member of a multi lock, as process p sees it.
-type openMember func(p process, i int) holdfast.Lock
+type openMember func(p groups.Process, i int) holdfast.Lock
 
 func memberName(i int) string { return fmt.Sprintf("stock:%04d", i) }
 
 // serverOf spreads the members over the servers, and keeps them in the global order.
-func (p process) serverOf(i int) *holdfast.Client { return p[min(i, len(p)-1)] }
+func serverOf(p groups.Process, i int) *holdfast.Client { return p[min(i, len(p)-1)] }
 
-func plainMember(p process, i int) holdfast.Lock  { return p.serverOf(i).RLock(memberName(i)) }
-func fairMember(p process, i int) holdfast.Lock   { return p.serverOf(i).FairLock(memberName(i)) }
-func quorumMember(p process, i int) holdfast.Lock { return p.quorum(memberName(i)) }
+func plainMember(p groups.Process, i int) holdfast.Lock  { return serverOf(p, i).RLock(memberName(i)) }
+func fairMember(p groups.Process, i int) holdfast.Lock   { return serverOf(p, i).FairLock(memberName(i)) }
+func quorumMember(p groups.Process, i int) holdfast.Lock { return p.Quorum(memberName(i)) }
 
-func mixedMember(p process, i int) holdfast.Lock {
-	c, name := p.serverOf(i), memberName(i)
+func mixedMember(p groups.Process, i int) holdfast.Lock {
+	c, name := serverOf(p, i), memberName(i)
 	return []holdfast.Lock{c.FencedLock(name), c.ReadWriteLock(name).WriteLock(), c.RLock(name, holdfast.WithValue("v"))}[i%3]
 }
 
-func (p process) members(n int, open openMember) (locks []holdfast.Lock, names []string) {
+func openMembers(p groups.Process, n int, open openMember) (locks []holdfast.Lock, names []string) {
 	for i := range n {
 		locks = append(locks, open(p, i))
 		names = append(names, locks[i].Name())
@@ -39,11 +40,11 @@ func (p process) members(n int, open openMember) (locks []holdfast.Lock, names [
 }
 
 // keepMembersBusy starts the given number of processes, each with one caller per member.
-func (f *loadFixture) keepMembersBusy(processes, n int, open openMember, hold time.Duration) (loops []*loop) {
+func (f *loadFixture) keepMembersBusy(processes, n int, open openMember, hold time.Duration) (loops []*groups.Loop) {
 	for range processes {
-		locks, _ := f.newProcess().members(n, open)
+		locks, _ := openMembers(f.NewProcess(), n, open)
 		for _, l := range locks {
-			loops = append(loops, f.keepBusy(l, hold))
+			loops = append(loops, f.KeepBusy(l, hold))
 		}
 	}
 	time.Sleep(2 * hold)
@@ -54,9 +55,9 @@ func (f *loadFixture) keepMembersBusy(processes, n int, open openMember, hold ti
 func (f *loadFixture) longestOf(n int, call func(context.Context) error) (longest time.Duration) {
 	f.Helper()
 	for range n {
-		ctx, cancel := context.WithTimeout(f.ctx, 2*time.Minute)
+		ctx, cancel := context.WithTimeout(f.Ctx, 2*time.Minute)
 		start := time.Now()
-		wantErr(f.T, "the call", call(ctx), nil)
+		groups.WantErr(f.T, "the call", call(ctx), nil)
 		longest = max(longest, time.Since(start))
 		cancel()
 	}
@@ -79,12 +80,12 @@ func TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks(t *testing.T) {
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := newLoadFixture(t, c.servers, ms)
-			defer f.stop()
+			defer f.Stop()
 			f.keepMembersBusy(c.processes, c.members, c.open, 40*ms)
-			p := f.newProcess()
-			locks, names := p.members(c.members, c.open)
-			work := f.work(ms, names...)
-			nested := f.longestOf(2, func(ctx context.Context) error { return nest(ctx, locks, work) })
+			p := f.NewProcess()
+			locks, names := openMembers(p, c.members, c.open)
+			work := f.Work(ms, names...)
+			nested := f.longestOf(2, func(ctx context.Context) error { return groups.Nest(ctx, locks, work) })
 			multi := f.longestOf(2, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, work) })
 			if multi > nested+500*ms {
 				t.Errorf("got a wait of %v, want at most 500ms more than %v", multi, nested)
@@ -98,16 +99,16 @@ func TestAMultiLockCollectsAThousandMembers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms/5)
-		defer f.stop()
+		defer f.Stop()
 		for range 2 {
-			for p, i := f.newProcess(), 0; i < 1000; i += 100 {
-				f.keepBusy(plainMember(p, i), 40*ms)
+			for p, i := f.NewProcess(), 0; i < 1000; i += 100 {
+				f.KeepBusy(plainMember(p, i), 40*ms)
 			}
 		}
-		p := f.newProcess()
-		locks, names := p.members(1000, plainMember)
-		nested := f.longestOf(1, func(ctx context.Context) error { return nest(ctx, locks, f.work(ms, names...)) })
-		multi := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
+		p := f.NewProcess()
+		locks, names := openMembers(p, 1000, plainMember)
+		nested := f.longestOf(1, func(ctx context.Context) error { return groups.Nest(ctx, locks, f.Work(ms, names...)) })
+		multi := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.Work(ms, names...)) })
 		if multi > nested+750*ms { // both vary by a few holds
 			t.Errorf("got a wait of %v, want about 500ms more than %v at most", multi, nested)
 		}
@@ -121,11 +122,11 @@ func TestAMultiLockGetsItsTurnBetweenLongHolds(t *testing.T) {
 		for name, open := range map[string]openMember{"plain": plainMember, "fair": fairMember, "quorum": quorumMember} {
 			redistest.RunVirtual(t, fmt.Sprint(name, " ", hold), func(t *testing.T) {
 				f := newLoadFixture(t, 3, ms)
-				defer f.stop()
+				defer f.Stop()
 				f.keepMembersBusy(2, 3, open, hold)
-				p := f.newProcess()
-				locks, names := p.members(3, open)
-				took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
+				p := f.NewProcess()
+				locks, names := openMembers(p, 3, open)
+				took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.Work(ms, names...)) })
 				if took > 25*hold {
 					t.Errorf("got a wait of %v, want at most 25 holds", took)
 				}
@@ -140,24 +141,24 @@ func TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers(t *testing.T) {
 		for long := range 3 {
 			redistest.RunVirtual(t, fmt.Sprintf("%d servers, member %d", servers, long), func(t *testing.T) {
 				f := newLoadFixture(t, servers, ms)
-				defer f.stop()
-				held := mustLock(t, plainMember(f.newProcess(), long))
-				other := func(p process, i int) holdfast.Lock { return plainMember(p, (long+1+i)%3) }
+				defer f.Stop()
+				held := groups.MustLock(t, plainMember(f.NewProcess(), long))
+				other := func(p groups.Process, i int) holdfast.Lock { return plainMember(p, (long+1+i)%3) }
 				loops := f.keepMembersBusy(2, 2, other, 40*ms)
-				p := f.newProcess()
-				locks, _ := p.members(3, plainMember)
-				multi := f.repeat(time.Second, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms)) })
+				p := f.NewProcess()
+				locks, _ := openMembers(p, 3, plainMember)
+				multi := f.Repeat(time.Second, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.Work(ms)) })
 				time.Sleep(time.Second)
-				if got := f.measure(time.Second, loops); got.perSecond < 30 {
-					t.Errorf("the other members: got %.0f holds a second, want about 48", got.perSecond)
+				if got := f.Measure(time.Second, loops); got.PerSecond < 30 {
+					t.Errorf("the other members: got %.0f holds a second, want about 48", got.PerSecond)
 				}
 				for _, l := range loops {
-					if got := l.longestCall(); got > 200*ms {
+					if got := l.LongestCall(); got > 200*ms {
 						t.Errorf("a caller of another member: got a call of %v, want at most two holds and its own", got)
 					}
 				}
-				mustUnlock(t, held)
-				redistest.Eventually(t, time.Second, "the multi lock acquires", func() bool { return multi.calls.Load() > 0 })
+				groups.MustUnlock(t, held)
+				redistest.Eventually(t, time.Second, "the multi lock acquires", func() bool { return multi.Calls.Load() > 0 })
 			})
 		}
 	}
@@ -171,26 +172,26 @@ func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
 		for name, open := range map[string]openMember{"plain": plainMember, "fair": fairMember} {
 			redistest.RunVirtual(t, fmt.Sprint(n, " ", name), func(t *testing.T) {
 				f := newLoadFixture(t, 1, ms)
-				defer f.stop()
+				defer f.Stop()
 				detect := holdfast.WithDeadlockDetection()
 				loops := f.keepMembersBusy(2, 1, open, 40*ms)
 				for range 2 {
-					locks, names := f.newProcess(detect).members(n, open)
+					locks, names := openMembers(f.NewProcess(detect), n, open)
 					slices.Reverse(locks)
-					loops = append(loops, f.repeat(0, func(ctx context.Context) error { return nest(ctx, locks, f.work(40*ms, names...)) }))
+					loops = append(loops, f.Repeat(0, func(ctx context.Context) error { return groups.Nest(ctx, locks, f.Work(40*ms, names...)) }))
 				}
-				p := f.newProcess(detect)
-				locks, names := p.members(n, open)
-				outer := mustLock(t, p[0].RLock("outer")) // makes the call a possible victim
+				p := f.NewProcess(detect)
+				locks, names := openMembers(p, n, open)
+				outer := groups.MustLock(t, p[0].RLock("outer")) // makes the call a possible victim
 				took := f.longestOf(2, func(ctx context.Context) error {
-					return p[0].MultiLock(locks...).Do(outer.Context(ctx), f.work(ms, names...))
+					return p[0].MultiLock(locks...).Do(outer.Context(ctx), f.Work(ms, names...))
 				})
-				mustUnlock(t, outer)
+				groups.MustUnlock(t, outer)
 				if took > 5*time.Second {
 					t.Errorf("the multi lock: got a wait of %v, want a few back-offs", took)
 				}
 				for _, l := range loops {
-					if got := l.longestCall(); got >= 2*time.Second {
+					if got := l.LongestCall(); got >= 2*time.Second {
 						t.Errorf("another caller: got a call of %v, want under 2s", got)
 					}
 				}
@@ -205,27 +206,27 @@ func TestAMultiLockRecognizesACycleAfterALongHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		first := mustLock(t, fairMember(f.newProcess(), 0))
-		p := f.newProcess()
-		members, _ := p.members(2, fairMember)
+		defer f.Stop()
+		first := groups.MustLock(t, fairMember(f.NewProcess(), 0))
+		p := f.NewProcess()
+		members, _ := openMembers(p, 2, fairMember)
 		w := fixture.StartWaiter(t.Context(), p[0].MultiLock(members...))
 		time.Sleep(400 * ms)
-		held := mustLock(t, fairMember(f.newProcess(), 1))
-		mustUnlock(t, first) // the call collects, and backs off from held
+		held := groups.MustLock(t, fairMember(f.NewProcess(), 1))
+		groups.MustUnlock(t, first) // the call collects, and backs off from held
 		time.Sleep(2 * time.Second)
 		f.keepMembersBusy(2, 1, fairMember, 40*ms)
 		for range 2 {
-			locks, names := f.newProcess().members(2, fairMember)
+			locks, names := openMembers(f.NewProcess(), 2, fairMember)
 			slices.Reverse(locks)
-			f.repeat(0, func(ctx context.Context) error { return nest(ctx, locks, f.work(40*ms, names...)) })
+			f.Repeat(0, func(ctx context.Context) error { return groups.Nest(ctx, locks, f.Work(40*ms, names...)) })
 		}
 		start := time.Now()
-		mustUnlock(t, held)
+		groups.MustUnlock(t, held)
 		if <-w.Done; w.At.Sub(start) > 6*time.Second {
 			t.Errorf("got a hold after %v, want it after one cycle of about 4s", w.At.Sub(start))
 		}
-		mustUnlock(t, w.Hold)
+		groups.MustUnlock(t, w.Hold)
 	})
 }
 
@@ -235,25 +236,25 @@ func TestAMultiLockBacksOffQuicklyWhileAQuorumMembersServerIsDown(t *testing.T) 
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
-		defer f.stop()
-		f.servers[0].Kill()
-		var loops []*loop
+		defer f.Stop()
+		f.Servers[0].Kill()
+		var loops []*groups.Loop
 		for range 2 {
-			p := f.newProcess()
-			loops = append(loops, f.keepBusy(p[1].RLock("a"), 60*ms), f.repeat(0, func(ctx context.Context) error {
-				return nest(ctx, []holdfast.Lock{p.quorum("q"), p[1].RLock("a")}, f.work(60*ms, "a"))
+			p := f.NewProcess()
+			loops = append(loops, f.KeepBusy(p[1].RLock("a"), 60*ms), f.Repeat(0, func(ctx context.Context) error {
+				return groups.Nest(ctx, []holdfast.Lock{p.Quorum("q"), p[1].RLock("a")}, f.Work(60*ms, "a"))
 			}))
 		}
 		time.Sleep(2 * time.Second) // each client waits for the dead server until it has marked it
 		for _, l := range loops {
-			l.longest.Store(0)
+			l.Longest.Store(0)
 		}
-		p := f.newProcess()
+		p := f.NewProcess()
 		f.longestOf(3, func(ctx context.Context) error {
-			return p[1].MultiLock(p[1].RLock("a"), p.quorum("q")).Do(ctx, f.work(ms, "a"))
+			return p[1].MultiLock(p[1].RLock("a"), p.Quorum("q")).Do(ctx, f.Work(ms, "a"))
 		})
 		for _, l := range loops {
-			if got := l.longestCall(); got >= 2*time.Second {
+			if got := l.LongestCall(); got >= 2*time.Second {
 				t.Errorf("another caller: got a call of %v, want under 2s", got)
 			}
 		}
@@ -266,19 +267,19 @@ func TestAMultiLockRetriesQuorumMembersThatItHasWaitedFor(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
-		p, other := f.newProcess(), f.newProcess()
-		held := mustLock(t, other.quorum("q"))
-		w := fixture.StartWaiter(t.Context(), p[0].MultiLock(p[0].RLock("a"), p.quorum("q")))
+		p, other := f.NewProcess(), f.NewProcess()
+		held := groups.MustLock(t, other.Quorum("q"))
+		w := fixture.StartWaiter(t.Context(), p[0].MultiLock(p[0].RLock("a"), p.Quorum("q")))
 		time.Sleep(50 * ms)
-		a := mustLock(t, other[0].RLock("a"))
-		mustUnlock(t, held)
+		a := groups.MustLock(t, other[0].RLock("a"))
+		groups.MustUnlock(t, held)
 		time.Sleep(50 * ms)
 		start := time.Now()
-		mustUnlock(t, a)
+		groups.MustUnlock(t, a)
 		if <-w.Done; w.At.Sub(start) > 4*ms {
 			t.Errorf("got a hold after %v, want it after three round trips", w.At.Sub(start))
 		}
-		mustUnlock(t, w.Hold)
+		groups.MustUnlock(t, w.Hold)
 	})
 }
 
@@ -313,19 +314,19 @@ func TestTransfersBetweenRandomAccountsRunConcurrently(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		var loops []*loop
+		defer f.Stop()
+		var loops []*groups.Loop
 		for range 16 {
-			p := f.newProcess()
-			accounts, names := p.members(10, plainMember)
-			loops = append(loops, f.repeat(0, func(ctx context.Context) error {
+			p := f.NewProcess()
+			accounts, names := openMembers(p, 10, plainMember)
+			loops = append(loops, f.Repeat(0, func(ctx context.Context) error {
 				i := rand.Perm(len(accounts))
-				return p[0].MultiLock(accounts[i[0]], accounts[i[1]]).Do(ctx, f.work(10*ms, names[i[0]], names[i[1]]))
+				return p[0].MultiLock(accounts[i[0]], accounts[i[1]]).Do(ctx, f.Work(10*ms, names[i[0]], names[i[1]]))
 			}))
 		}
 		time.Sleep(100 * ms)
-		if got := f.measure(time.Second, loops); got.perSecond < 250 {
-			t.Errorf("got %.0f transfers a second, want at least 250", got.perSecond)
+		if got := f.Measure(time.Second, loops); got.PerSecond < 250 {
+			t.Errorf("got %.0f transfers a second, want at least 250", got.PerSecond)
 		}
 	})
 }
@@ -336,19 +337,19 @@ func TestMultiLocksThatWaitAtDifferentMembersDoNotKeepSwapping(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 2, ms)
-		defer f.stop()
-		held := mustLock(t, plainMember(f.newProcess(), 1))
-		var loops []*loop
+		defer f.Stop()
+		held := groups.MustLock(t, plainMember(f.NewProcess(), 1))
+		var loops []*groups.Loop
 		for range 8 {
-			p := f.newProcess()
-			locks, names := p.members(2, plainMember)
-			loops = append(loops, f.repeat(0, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(10*ms, names...)) }))
+			p := f.NewProcess()
+			locks, names := openMembers(p, 2, plainMember)
+			loops = append(loops, f.Repeat(0, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.Work(10*ms, names...)) }))
 			time.Sleep(5 * ms)
 		}
-		mustUnlock(t, held)
+		groups.MustUnlock(t, held)
 		time.Sleep(300 * ms)
-		if got := f.measure(time.Second, loops); got.perSecond < 68 {
-			t.Errorf("got %.0f acquisitions a second, want at least 68", got.perSecond)
+		if got := f.Measure(time.Second, loops); got.PerSecond < 68 {
+			t.Errorf("got %.0f acquisitions a second, want at least 68", got.PerSecond)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A pairFixture is two servers for a multi lock, the second behind a fault proxy. The
@@ -27,10 +28,10 @@ func newPairFixture(t *testing.T, opts ...holdfast.Option) *pairFixture {
 	for f.first == nil || f.proxy.Addr() < f.first.Addr() {
 		f.first, f.proxy = redistest.Start(t), faultproxy.New(t, f.second.Addr(), 1)
 	}
-	f.a, f.b = newClient(t, f.first.Addr(), opts...), newClient(t, f.proxy.Addr(), opts...)
-	f.otherA, f.otherB = newClient(t, f.first.Addr(), opts...), newClient(t, f.second.Addr(), opts...)
+	f.a, f.b = groups.NewClient(t, f.first.Addr(), opts...), groups.NewClient(t, f.proxy.Addr(), opts...)
+	f.otherA, f.otherB = groups.NewClient(t, f.first.Addr(), opts...), groups.NewClient(t, f.second.Addr(), opts...)
 	for _, c := range []*holdfast.Client{f.a, f.b} { // load the scripts
-		if _, err := c.RLock("warm-up").IsLocked(testContext(t)); err != nil {
+		if _, err := c.RLock("warm-up").IsLocked(groups.TestContext(t)); err != nil {
 			t.Fatal(err)
 		}
 	}

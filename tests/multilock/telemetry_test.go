@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // An observer collects the spans and metrics of the clients that use its options.
@@ -120,8 +121,8 @@ func TestTelemetryReportsAGroupAsOneLock(t *testing.T) {
 			var first, other *holdfast.Client
 			for i := range 3 {
 				s := redistest.Start(t)
-				c := newClient(t, s.Addr(), append(o.opts, holdfast.WithWatchdogTimeout(3*time.Second))...)
-				other = newClient(t, s.Addr())
+				c := groups.NewClient(t, s.Addr(), append(o.opts, holdfast.WithWatchdogTimeout(3*time.Second))...)
+				other = groups.NewClient(t, s.Addr())
 				if first == nil {
 					first = c
 				}
@@ -132,18 +133,18 @@ func TestTelemetryReportsAGroupAsOneLock(t *testing.T) {
 				return strings.Join(append([]string{of, kind, name}, words...), " ")
 			}
 
-			h := mustLock(t, l)
+			h := groups.MustLock(t, l)
 			o.wantValue("holdfast.held", name, 1)
-			inner := mustLockWith(t, h.Context(testContext(t)), l)
+			inner := groups.MustLockWith(t, h.Context(groups.TestContext(t)), l)
 			o.wantValue("holdfast.held", name, 2)
 			o.wantSpans("acquired and reentered", span("lock.acquire", "acquired false"), span("lock.acquire", "acquired true"))
-			mustUnlock(t, inner)
-			mustUnlock(t, h)
+			groups.MustUnlock(t, inner)
+			groups.MustUnlock(t, h)
 			o.wantSpans("unlocked twice", span("lock.hold", "unlocked"), span("lock.release"), span("lock.hold", "unlocked"), span("lock.release"))
 			o.wantValue("holdfast.held", name, 0)
 
-			busy := mustLock(t, group(other, others...))
-			ctx, cancel := context.WithCancel(testContext(t))
+			busy := groups.MustLock(t, group(other, others...))
+			ctx, cancel := context.WithCancel(groups.TestContext(t))
 			ended := make(chan error, 1)
 			go func() {
 				_, err := l.Lock(ctx)
@@ -151,34 +152,34 @@ func TestTelemetryReportsAGroupAsOneLock(t *testing.T) {
 			}()
 			redistest.Eventually(t, 5*time.Second, "the call is counted as waiting", func() bool { return o.value("holdfast.waiting", name) == 1 })
 			cancel()
-			wantErr(t, "Lock", <-ended, context.Canceled)
-			_, err := l.TryLock(testContext(t), 0, 0)
-			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			groups.WantErr(t, "Lock", <-ended, context.Canceled)
+			_, err := l.TryLock(groups.TestContext(t), 0, 0)
+			groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 			o.wantSpans("canceled, and a single attempt", span("lock.acquire", "cancelled false"), span("lock.acquire", "not_acquired false"))
 			o.wantValue("holdfast.waiting", name, 0)
-			mustUnlock(t, busy)
+			groups.MustUnlock(t, busy)
 
-			h = mustLock(t, l)
+			h = groups.MustLock(t, l)
 			for i, s := range servers {
-				s.Do(testContext(t), "DEL", fmt.Sprint("m", i))
+				s.Do(groups.TestContext(t), "DEL", fmt.Sprint("m", i))
 			}
 			redistest.Await(t, 5*time.Second, "the hold ends", h.Done())
-			wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
+			groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
 			o.wantSpans("lost", span("lock.acquire", "acquired false"), span("lock.hold", "lost"), span("lock.release"))
 			o.wantValue("holdfast.held", name, 0)
 			o.wantValue("holdfast.lost", name, 1)
 
-			h = mustLock(t, l)
+			h = groups.MustLock(t, l)
 			_ = first.Close()
 			if needsAll {
 				redistest.Await(t, time.Second, "the hold ends", h.Done())
 			}
-			mustUnlock(t, h)
+			groups.MustUnlock(t, h)
 			if needsAll {
 				o.wantSpans("closed", span("lock.acquire", "acquired false"), span("lock.hold", "closed"), span("lock.release"))
 			}
 			o.wantValue("holdfast.held", name, 0)
-			awaitEmpty(t, servers...)
+			groups.AwaitEmpty(t, servers...)
 		})
 	}
 }
@@ -190,21 +191,22 @@ func TestRetryingADeadMajorityDoesNotCountAsWaiting(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		o := newObserver(t)
-		f := newQuorumFixture(t, 3, o.opts...)
-		f.servers[0].Kill()
-		f.servers[1].Kill()
-		ctx, cancel := context.WithCancel(testContext(t))
+		f := newLoadFixture(t, 3, redistest.RoundTrip)
+		lock := groups.OpenQuorum(f.NewProcess(o.opts...))
+		f.Servers[0].Kill()
+		f.Servers[1].Kill()
+		ctx, cancel := context.WithCancel(groups.TestContext(t))
 		ended := make(chan error, 1)
 		go func() {
-			_, err := f.lock.Lock(ctx)
+			_, err := lock.Lock(ctx)
 			ended <- err
 		}()
-		attempts := f.servers[2].Monitor(t)
+		attempts := f.Servers[2].Monitor(t)
 		redistest.Eventually(t, 15*time.Second, "the call has made several attempts", func() bool { return strings.Count(strings.Join(attempts(), "\n"), "rlock.acquire") > 2 })
 		o.wantValue("holdfast.waiting", "red(orders, orders, orders)", 0)
 		cancel()
 		err := <-ended
-		wantErr(t, "Lock", err, context.Canceled)
-		wantErrText(t, "Lock", err, "1 of 3 servers replied")
+		groups.WantErr(t, "Lock", err, context.Canceled)
+		groups.WantErrText(t, "Lock", err, "1 of 3 servers replied")
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A dead server uses up Unlock's whole timeout. The eight members that reply slowly
@@ -22,13 +23,13 @@ func TestAFailedUnlockNamesOnlyTheUnreachableMember(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		dead, server := redistest.Start(t), redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
-		c := newClient(t, dead.Addr())
+		c := groups.NewClient(t, dead.Addr())
 		members := []holdfast.Lock{c.RLock("dead")}
 		for i := range 8 { // separate clients, so that the releases are separate calls
-			c := newClientWithTimeout(t, proxy.Addr(), 5*time.Second)
+			c := groups.NewClientWithTimeout(t, proxy.Addr(), 5*time.Second)
 			members = append(members, c.RLock(fmt.Sprint("m", i)))
 		}
-		h := mustLock(t, c.MultiLock(members...))
+		h := groups.MustLock(t, c.MultiLock(members...))
 		dead.Kill()
 		proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
 			if cmd.Runs("rlock.release") {
@@ -36,49 +37,35 @@ func TestAFailedUnlockNamesOnlyTheUnreachableMember(t *testing.T) {
 			}
 			return faultproxy.Pass
 		})
-		err := h.Unlock(testContext(t))
-		wantErrText(t, "Unlock", err, `member "dead" on 127.0.0.1:`)
+		err := h.Unlock(groups.TestContext(t))
+		groups.WantErrText(t, "Unlock", err, `member "dead" on 127.0.0.1:`)
 		for i := range 8 {
 			if name := fmt.Sprintf("member %q on ", fmt.Sprint("m", i)); err != nil && strings.Contains(err.Error(), name) {
 				t.Errorf("Unlock: got %v, want it not to contain %q", err, name)
 			}
 		}
-		awaitEmpty(t, server)
+		groups.AwaitEmpty(t, server)
 	})
 }
 
 // An owner's operations run one at a time, so a stalled reentry of one member delays that
 // member's release. It must not delay the others. A multi lock's Unlock succeeds once the
-// reentry resumes, and the reentry keeps its member. A quorum lock's Unlock succeeds
-// before that.
+// reentry resumes, and the reentry keeps its member.
 func TestAStalledReentryDoesNotDelayTheReleaseOfOtherMembers(t *testing.T) {
-	redistest.RunVirtual(t, "multi", func(t *testing.T) {
+	redistest.Virtual(t, func(t *testing.T) {
 		f := newPairFixture(t)
-		h := mustLock(t, f.a.MultiLock(f.b.RLock("b"), f.a.RLock("a")))
-		inner := stallReentry(t, f.proxy, f.b.RLock("b"), h)
-		unlocked := unlockAsync(h)
-		redistest.Eventually(t, 2*time.Second, "the other member is released", func() bool { return countKeys(t, f.first, "a") == 0 })
-		inner.resume()
-		wantErr(t, "Unlock", <-unlocked, nil)
-		wantErr(t, "the reentry", <-inner.ended, nil)
-		if n := countKeys(t, f.second, "b"); n != 1 {
+		h := groups.MustLock(t, f.a.MultiLock(f.b.RLock("b"), f.a.RLock("a")))
+		inner := groups.StallReentry(t, f.proxy, f.b.RLock("b"), h)
+		unlocked := groups.UnlockAsync(h)
+		redistest.Eventually(t, 2*time.Second, "the other member is released", func() bool { return groups.CountKeys(t, f.first, "a") == 0 })
+		inner.Resume()
+		groups.WantErr(t, "Unlock", <-unlocked, nil)
+		groups.WantErr(t, "the reentry", <-inner.Ended, nil)
+		if n := groups.CountKeys(t, f.second, "b"); n != 1 {
 			t.Errorf("got %d keys, want 1 for the reentry", n)
 		}
-		mustUnlock(t, inner.hold)
-		awaitEmpty(t, f.first, f.second)
-	})
-	redistest.RunVirtual(t, "red", func(t *testing.T) {
-		f := newQuorumFixture(t, 3)
-		h := f.lockAllMembers()
-		inner := stallReentry(t, f.proxies[0], f.members[0], h)
-		unlocked := unlockAsync(h)
-		redistest.Eventually(t, 2*time.Second, "a majority is released", func() bool { return f.lockedServers() <= 1 })
-		wantErr(t, "Unlock", <-unlocked, nil)
-		inner.resume()
-		if err := <-inner.ended; err == nil {
-			mustUnlock(t, inner.hold)
-		}
-		awaitEmpty(t, f.servers...)
+		groups.MustUnlock(t, inner.Hold)
+		groups.AwaitEmpty(t, f.first, f.second)
 	})
 }
 
@@ -102,33 +89,33 @@ func TestALossJustBeforeTheReleaseMakesUnlockReturnErrLost(t *testing.T) {
 			var first *holdfast.Client
 			for range 3 {
 				s := redistest.Start(t)
-				c := newClient(t, s.Addr(), holdfast.WithTracerProvider(provider))
+				c := groups.NewClient(t, s.Addr(), holdfast.WithTracerProvider(provider))
 				if first == nil {
 					first = c
 				}
 				servers, members = append(servers, s), append(members, c.RLock("orders"))
 			}
-			h := mustLock(t, group(first, members...))
+			h := groups.MustLock(t, group(first, members...))
 			for _, s := range servers {
-				redistest.Eventually(t, 2*time.Second, "all members have joined", func() bool { return countKeys(t, s, "orders") == 1 })
+				redistest.Eventually(t, 2*time.Second, "all members have joined", func() bool { return groups.CountKeys(t, s, "orders") == 1 })
 			}
 			var reentries []holdfast.Hold // reentries, through which the loss is detected
 			for _, m := range members[:2] {
-				reentries = append(reentries, mustLockWith(t, h.Context(testContext(t)), m))
+				reentries = append(reentries, groups.MustLockWith(t, h.Context(groups.TestContext(t)), m))
 			}
 			lose = func() {
 				lose = func() {}
 				for i, inner := range reentries {
-					servers[i].Do(testContext(t), "DEL", "orders")
-					wantErr(t, "Extend", inner.Extend(testContext(t), time.Minute), holdfast.ErrLost)
+					servers[i].Do(groups.TestContext(t), "DEL", "orders")
+					groups.WantErr(t, "Extend", inner.Extend(groups.TestContext(t), time.Minute), holdfast.ErrLost)
 				}
 			}
-			err := h.Unlock(testContext(t))
-			wantErr(t, "Unlock", err, holdfast.ErrLost)
-			wantErrText(t, "Unlock", err, `member "orders"`)
-			wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-			wantErr(t, "a second Unlock", h.Unlock(testContext(t)), nil)
-			awaitEmpty(t, servers...)
+			err := h.Unlock(groups.TestContext(t))
+			groups.WantErr(t, "Unlock", err, holdfast.ErrLost)
+			groups.WantErrText(t, "Unlock", err, `member "orders"`)
+			groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+			groups.WantErr(t, "a second Unlock", h.Unlock(groups.TestContext(t)), nil)
+			groups.AwaitEmpty(t, servers...)
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // The multi hold excludes other callers from itself and its members, each of which can be
@@ -21,42 +22,42 @@ func TestAMultiLockWithAQuorumMemberExcludesAndReenters(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		l := f.multiWithPlain()
-		h := mustLock(t, l)
+		h := groups.MustLock(t, l)
 		if h.Name() != "multi(red(orders, orders, orders), plain)" || h.Count() != 1 {
 			t.Errorf("got name %q and count %d, want the nested name and 1", h.Name(), h.Count())
 		}
-		ctx := h.Context(testContext(t))
+		ctx := h.Context(groups.TestContext(t))
 		for _, inner := range []holdfast.Lock{l, f.lock, f.clients[0].RLock("plain"), f.members[1]} {
-			again := mustLockWith(t, ctx, inner)
+			again := groups.MustLockWith(t, ctx, inner)
 			if again.Count() != 2 {
 				t.Errorf("reentry of %s: got count %d, want 2", inner.Name(), again.Count())
 			}
-			mustUnlock(t, again)
+			groups.MustUnlock(t, again)
 		}
 		for _, outside := range []holdfast.Lock{l, f.lock, f.clients[0].RLock("plain")} {
-			_, err := outside.TryLock(testContext(t), 0, 0)
-			wantErr(t, "TryLock of "+outside.Name(), err, holdfast.ErrNotAcquired)
+			_, err := outside.TryLock(groups.TestContext(t), 0, 0)
+			groups.WantErr(t, "TryLock of "+outside.Name(), err, holdfast.ErrNotAcquired)
 		}
 		if n, err := l.HoldCount(ctx); n != 1 || err != nil {
 			t.Errorf("HoldCount: got %d, %v, want 1", n, err)
 		}
-		if is, err := l.IsLocked(testContext(t)); !is || err != nil {
+		if is, err := l.IsLocked(groups.TestContext(t)); !is || err != nil {
 			t.Errorf("IsLocked: got %v, %v, want true", is, err)
 		}
-		mustUnlock(t, h)
-		wantErr(t, "Err", h.Err(), holdfast.ErrUnlocked)
-		awaitEmpty(t, f.servers...)
+		groups.MustUnlock(t, h)
+		groups.WantErr(t, "Err", h.Err(), holdfast.ErrUnlocked)
+		groups.AwaitEmpty(t, f.servers...)
 
-		outer := mustLock(t, f.lock)
-		inner := mustLockWith(t, outer.Context(testContext(t)), l)
-		mustUnlock(t, outer)
+		outer := groups.MustLock(t, f.lock)
+		inner := groups.MustLockWith(t, outer.Context(groups.TestContext(t)), l)
+		groups.MustUnlock(t, outer)
 		if n := f.lockedServers(); n != 3 {
 			t.Errorf("got %d keys of the quorum lock during the inner hold, want 3", n)
 		}
-		wantErr(t, "the inner hold", inner.Err(), nil)
-		mustUnlock(t, inner)
-		awaitEmpty(t, f.servers...)
-		if was, err := l.ForceUnlock(testContext(t)); was || err != nil {
+		groups.WantErr(t, "the inner hold", inner.Err(), nil)
+		groups.MustUnlock(t, inner)
+		groups.AwaitEmpty(t, f.servers...)
+		if was, err := l.ForceUnlock(groups.TestContext(t)); was || err != nil {
 			t.Errorf("ForceUnlock of a free lock: got %v, %v, want false", was, err)
 		}
 	})
@@ -68,13 +69,13 @@ func TestOverlappingMultiLocksWithQuorumMembersExcludeWithoutDeadlock(t *testing
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		servers := []*redistest.Server{redistest.Start(t), redistest.Start(t), redistest.Start(t)}
-		ctx := testContext(t)
+		ctx := groups.TestContext(t)
 		inside := make([]atomic.Int32, 4)
 		var wg sync.WaitGroup
 		for range 5 {
 			var c []*holdfast.Client
 			for _, s := range servers {
-				c = append(c, newClient(t, s.Addr()))
+				c = append(c, groups.NewClient(t, s.Addr()))
 			}
 			red := func(name string) holdfast.Lock {
 				return c[0].RedLock(c[0].RLock(name), c[1].RLock(name), c[2].RLock(name))
@@ -110,7 +111,7 @@ func TestOverlappingMultiLocksWithQuorumMembersExcludeWithoutDeadlock(t *testing
 		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool {
 			n := 0
 			for _, s := range servers {
-				n += countKeys(t, s, "a", "b", "c", "d")
+				n += groups.CountKeys(t, s, "a", "b", "c", "d")
 			}
 			return n == 0
 		})
@@ -124,20 +125,20 @@ func TestAMultiHoldEndsOnlyIfItsQuorumMemberLosesAMajority(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
-		h := mustLock(t, f.multiWithPlain())
-		forget := func(i int) { f.servers[i].Do(testContext(t), "DEL", "orders") }
+		h := groups.MustLock(t, f.multiWithPlain())
+		forget := func(i int) { f.servers[i].Do(groups.TestContext(t), "DEL", "orders") }
 		forget(1)
 		redistest.Eventually(t, 5*time.Second, "the member is reacquired", func() bool { return f.lockedServers() == 3 })
-		wantErr(t, "Err", h.Err(), nil)
+		groups.WantErr(t, "Err", h.Err(), nil)
 		f.blackHole(true, 0) // so that the last member cannot be renewed
 		forget(1)
 		forget(2)
 		redistest.Await(t, 5*time.Second, "the hold ends", h.Done())
-		wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-		wantErrText(t, "Err", h.Err(), `"red(orders, orders, orders)"`)
+		groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+		groups.WantErrText(t, "Err", h.Err(), `"red(orders, orders, orders)"`)
 		f.blackHole(false, 0)
-		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
-		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+		groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
+		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return f.lockedServers() == 0 && groups.CountKeys(t, f.servers[0], "plain") == 0 })
 	})
 }
 
@@ -148,23 +149,23 @@ func TestAQuorumMemberWithoutAMajorityRollsBackTheMultiLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
-		taken := []holdfast.Hold{mustLock(t, f.direct[1]), mustLock(t, f.direct[2])}
-		_, err := f.multiWithPlain().TryLock(testContext(t), 0, 0)
-		wantErr(t, "TryLock with a busy majority", err, holdfast.ErrNotAcquired)
-		_, err = f.multiWithPlain().TryLock(testContext(t), 300*time.Millisecond, 0)
-		wantErr(t, "TryLock with a wait", err, holdfast.ErrNotAcquired)
+		taken := []holdfast.Hold{groups.MustLock(t, f.direct[1]), groups.MustLock(t, f.direct[2])}
+		_, err := f.multiWithPlain().TryLock(groups.TestContext(t), 0, 0)
+		groups.WantErr(t, "TryLock with a busy majority", err, holdfast.ErrNotAcquired)
+		_, err = f.multiWithPlain().TryLock(groups.TestContext(t), 300*time.Millisecond, 0)
+		groups.WantErr(t, "TryLock with a wait", err, holdfast.ErrNotAcquired)
 		for _, h := range taken {
-			mustUnlock(t, h)
+			groups.MustUnlock(t, h)
 		}
-		redistest.Eventually(t, 5*time.Second, "all members are rolled back", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+		redistest.Eventually(t, 5*time.Second, "all members are rolled back", func() bool { return f.lockedServers() == 0 && groups.CountKeys(t, f.servers[0], "plain") == 0 })
 		f.blackHole(true, 1, 2)
 		for _, wait := range []time.Duration{0, 300 * time.Millisecond} {
-			_, err := f.multiWithPlain().TryLock(testContext(t), wait, 0)
+			_, err := f.multiWithPlain().TryLock(groups.TestContext(t), wait, 0)
 			f.wantNoMajority(err, 1, 2)
-			wantErrText(t, "TryLock", err, `member "red(orders, orders, orders)"`)
-			redistest.Eventually(t, time.Second, "the plain member is rolled back", func() bool { return countKeys(t, f.servers[0], "plain") == 0 })
+			groups.WantErrText(t, "TryLock", err, `member "red(orders, orders, orders)"`)
+			redistest.Eventually(t, time.Second, "the plain member is rolled back", func() bool { return groups.CountKeys(t, f.servers[0], "plain") == 0 })
 		}
 		f.blackHole(false, 1, 2)
-		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return f.lockedServers() == 0 && groups.CountKeys(t, f.servers[0], "plain") == 0 })
 	})
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // Each server restarts without data. The hold reacquires that member before the next
@@ -21,10 +22,10 @@ func TestAQuorumHoldSurvivesARollingRestart(t *testing.T) {
 				t.Fatal(err)
 			}
 			redistest.Eventually(t, 10*time.Second, "the member is reacquired", func() bool { return f.holdsAllMembers(h, 1) })
-			wantErr(t, "the hold", h.Err(), nil)
+			groups.WantErr(t, "the hold", h.Err(), nil)
 		}
-		mustUnlock(t, h)
-		awaitEmpty(t, f.servers...)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -36,12 +37,12 @@ func TestFlushedMembersAreReacquiredUntilUnlock(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
 		h := f.lockAllMembers()
 		for _, s := range f.servers {
-			s.Do(testContext(t), "FLUSHALL")
+			s.Do(groups.TestContext(t), "FLUSHALL")
 			redistest.Eventually(t, 5*time.Second, "the member is reacquired", func() bool { return f.holdsAllMembers(h, 1) })
-			wantErr(t, "the hold", h.Err(), nil)
+			groups.WantErr(t, "the hold", h.Err(), nil)
 		}
-		mustUnlock(t, h)
-		awaitEmpty(t, f.servers...)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, f.servers...)
 		time.Sleep(time.Second) // two intervals of the keeper
 		if n := f.lockedServers(); n != 0 {
 			t.Errorf("a second after Unlock: got %d keys, want none", n)
@@ -57,9 +58,9 @@ func TestAHoldsContextReentersAfterEveryMemberWasReacquired(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
 		h := f.lockAllMembers()
-		ctx := h.Context(testContext(t))
+		ctx := h.Context(groups.TestContext(t))
 		for _, s := range f.servers {
-			s.Do(testContext(t), "FLUSHALL")
+			s.Do(groups.TestContext(t), "FLUSHALL")
 			redistest.Eventually(t, 5*time.Second, "the member is reacquired", func() bool { return f.holdsAllMembers(h, 1) })
 		}
 		if held, err := f.lock.IsHeld(ctx); !held || err != nil {
@@ -72,10 +73,10 @@ func TestAHoldsContextReentersAfterEveryMemberWasReacquired(t *testing.T) {
 		if inner.Count() != 2 {
 			t.Errorf("count: got %d, want 2", inner.Count())
 		}
-		mustUnlock(t, h)
-		wantErr(t, "the inner hold", inner.Err(), nil)
-		mustUnlock(t, inner)
-		awaitEmpty(t, f.servers...)
+		groups.MustUnlock(t, h)
+		groups.WantErr(t, "the inner hold", inner.Err(), nil)
+		groups.MustUnlock(t, inner)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -88,21 +89,21 @@ func TestAReacquiredMemberJoinsBothTheOuterAndTheInnerHold(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
 		outer := f.lockAllMembers()
 		time.Sleep(250 * time.Millisecond) // staggers the two keepers, which each run every 500 ms
-		inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
+		inner := groups.MustLockWith(t, outer.Context(groups.TestContext(t)), f.lock)
 		// So that either keeper is first.
 		for _, pause := range []time.Duration{0, 300 * time.Millisecond} {
 			for _, s := range f.servers {
 				time.Sleep(pause)
-				s.Do(testContext(t), "FLUSHALL")
+				s.Do(groups.TestContext(t), "FLUSHALL")
 				redistest.Eventually(t, 5*time.Second, "both holds reacquire the member", func() bool { return f.holdsAllMembers(inner, 2) })
-				wantErr(t, "the outer hold", outer.Err(), nil)
-				wantErr(t, "the inner hold", inner.Err(), nil)
+				groups.WantErr(t, "the outer hold", outer.Err(), nil)
+				groups.WantErr(t, "the inner hold", inner.Err(), nil)
 			}
 		}
-		mustUnlock(t, outer)
-		wantErr(t, "the inner hold", inner.Err(), nil)
-		mustUnlock(t, inner)
-		awaitEmpty(t, f.servers...)
+		groups.MustUnlock(t, outer)
+		groups.WantErr(t, "the inner hold", inner.Err(), nil)
+		groups.MustUnlock(t, inner)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -114,18 +115,18 @@ func TestAnInnerWatchdogHoldReacquiresMembersForALimitedOuterHold(t *testing.T) 
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
 			outer := f.lockAllMembers(opt)
-			inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
-			f.servers[0].Do(testContext(t), "FLUSHALL")
+			inner := groups.MustLockWith(t, outer.Context(groups.TestContext(t)), f.lock)
+			f.servers[0].Do(groups.TestContext(t), "FLUSHALL")
 			redistest.Eventually(t, 5*time.Second, "both holds reacquire the member", func() bool {
-				n, err := f.members[0].HoldCount(inner.Context(testContext(t)))
+				n, err := f.members[0].HoldCount(inner.Context(groups.TestContext(t)))
 				return n == 2 && err == nil
 			})
-			wantErr(t, "the outer hold", outer.Err(), nil)
-			wantErr(t, "the inner hold", inner.Err(), nil)
-			mustUnlock(t, inner)
-			wantErr(t, "the outer hold", outer.Err(), nil)
-			mustUnlock(t, outer)
-			awaitEmpty(t, f.servers...)
+			groups.WantErr(t, "the outer hold", outer.Err(), nil)
+			groups.WantErr(t, "the inner hold", inner.Err(), nil)
+			groups.MustUnlock(t, inner)
+			groups.WantErr(t, "the outer hold", outer.Err(), nil)
+			groups.MustUnlock(t, outer)
+			groups.AwaitEmpty(t, f.servers...)
 		})
 	}
 }
@@ -138,16 +139,16 @@ func TestReentryAcquiresALostMemberAgain(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		h := f.lockAllMembers()
-		work := h.Context(testContext(t))
-		f.servers[0].Do(testContext(t), "FLUSHALL")
+		work := h.Context(groups.TestContext(t))
+		f.servers[0].Do(groups.TestContext(t), "FLUSHALL")
 		_, err := f.members[0].TryLock(work, 0, 0)
-		wantErr(t, "reentry of the member", err, holdfast.ErrLost) // this detects the loss
+		groups.WantErr(t, "reentry of the member", err, holdfast.ErrLost) // this detects the loss
 		f.blackHole(true, 1)
-		again := mustLockWith(t, work, f.lock)
-		wantErr(t, "the hold", h.Err(), nil)
+		again := groups.MustLockWith(t, work, f.lock)
+		groups.WantErr(t, "the hold", h.Err(), nil)
 		f.blackHole(false, 1)
-		mustUnlock(t, again)
-		mustUnlock(t, h)
+		groups.MustUnlock(t, again)
+		groups.MustUnlock(t, h)
 		f.awaitFree(5 * time.Second)
 	})
 }
@@ -167,16 +168,16 @@ func TestAStallDuringARepairEndsTheHoldOnlyBeyondTheTrustWindow(t *testing.T) {
 			redistest.RunVirtual(t, fmt.Sprintf("for %v after %v", stall, offset), func(t *testing.T) {
 				f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(lease))
 				outer := f.lockAllMembers()
-				inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
+				inner := groups.MustLockWith(t, outer.Context(groups.TestContext(t)), f.lock)
 				redistest.Eventually(t, lease, "all members are reentered", func() bool { return f.holdsAllMembers(inner, 2) })
-				f.servers[0].Do(testContext(t), "FLUSHALL")
+				f.servers[0].Do(groups.TestContext(t), "FLUSHALL")
 				time.Sleep(offset)
 				for _, s := range f.servers {
-					wantErr(t, "Pause", s.Pause(), nil)
+					groups.WantErr(t, "Pause", s.Pause(), nil)
 				}
 				time.Sleep(stall)
 				for _, s := range f.servers {
-					wantErr(t, "Resume", s.Resume(), nil)
+					groups.WantErr(t, "Resume", s.Resume(), nil)
 				}
 				outcome := holdfast.ErrLost
 				if survives {
@@ -184,10 +185,10 @@ func TestAStallDuringARepairEndsTheHoldOnlyBeyondTheTrustWindow(t *testing.T) {
 					redistest.Eventually(t, 2*lease, "the member is reacquired", func() bool { return f.holdsAllMembers(inner, 2) })
 				}
 				for _, h := range []holdfast.Hold{inner, outer} {
-					wantErr(t, "Err", h.Err(), outcome)
-					wantErr(t, "Unlock", h.Unlock(testContext(t)), outcome)
+					groups.WantErr(t, "Err", h.Err(), outcome)
+					groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), outcome)
 				}
-				awaitEmpty(t, f.servers...)
+				groups.AwaitEmpty(t, f.servers...)
 			})
 		}
 	}

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // The plain lock stays free during the wait for the quorum lock, and vice versa. Lock
@@ -17,10 +18,10 @@ func TestAMultiLockWithAQuorumMemberHoldsNothingWhileItWaits(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.clients[1].RedLock(f.direct...))
+		other := groups.MustLock(t, f.clients[1].RedLock(f.direct...))
 		// A waiter subscribes only if it can acquire no member.
 		redistest.Eventually(t, 5*time.Second, "the other owner holds all members", func() bool { return f.lockedServers() == 3 })
-		ctx := testContext(t)
+		ctx := groups.TestContext(t)
 		got := make(chan holdfast.Hold, 1)
 		go func() {
 			h, err := f.multiWithPlain().Lock(ctx)
@@ -31,20 +32,20 @@ func TestAMultiLockWithAQuorumMemberHoldsNothingWhileItWaits(t *testing.T) {
 		}()
 		// It subscribes on at least two busy servers.
 		redistest.Eventually(t, 5*time.Second, "the waiter subscribes", func() bool { return f.hasSubscriber(1) || f.hasSubscriber(2) })
-		plain := newClient(t, f.servers[0].Addr()).RLock("plain")
-		h := mustLock(t, plain)
-		mustUnlock(t, other)
+		plain := groups.NewClient(t, f.servers[0].Addr()).RLock("plain")
+		h := groups.MustLock(t, plain)
+		groups.MustUnlock(t, other)
 		redistest.Eventually(t, 5*time.Second, "the waiter subscribes for the plain lock", func() bool {
 			channels, _ := f.servers[0].Do(ctx, "PUBSUB", "CHANNELS", "redisson_lock__channel:{plain}").Val().([]any)
 			return len(channels) > 0
 		})
 		// The last release may be late.
 		redistest.Eventually(t, 5*time.Second, "the quorum lock is released during that wait", func() bool { return f.lockedServers() == 0 })
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 		if h := <-got; h != nil {
-			mustUnlock(t, h)
+			groups.MustUnlock(t, h)
 		}
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -53,19 +54,19 @@ func TestWaitingForAQuorumAndThenAPlainMemberEndsWithErrNotAcquired(t *testing.T
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.clients[1].RedLock(f.direct...))
+		other := groups.MustLock(t, f.clients[1].RedLock(f.direct...))
 		redistest.Eventually(t, 5*time.Second, "the other owner holds all members", func() bool { return f.lockedServers() == 3 })
 		got := make(chan error, 1)
 		go func() {
-			_, err := f.multiWithPlain().TryLock(testContext(t), 2*time.Second, 0)
+			_, err := f.multiWithPlain().TryLock(groups.TestContext(t), 2*time.Second, 0)
 			got <- err
 		}()
 		// It subscribes on at least two busy servers.
 		redistest.Eventually(t, 5*time.Second, "the waiter subscribes", func() bool { return f.hasSubscriber(1) || f.hasSubscriber(2) })
-		h := mustLock(t, newClient(t, f.servers[0].Addr()).RLock("plain"))
-		mustUnlock(t, other)
-		wantErr(t, "TryLock", <-got, holdfast.ErrNotAcquired)
-		mustUnlock(t, h)
+		h := groups.MustLock(t, groups.NewClient(t, f.servers[0].Addr()).RLock("plain"))
+		groups.MustUnlock(t, other)
+		groups.WantErr(t, "TryLock", <-got, holdfast.ErrNotAcquired)
+		groups.MustUnlock(t, h)
 	})
 }
 
@@ -76,10 +77,10 @@ func TestAWaitThatEndsInTheFirstQuorumRoundReportsEarlierContention(t *testing.T
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, newClient(t, f.servers[0].Addr()).RLock("plain"))
+		other := groups.MustLock(t, groups.NewClient(t, f.servers[0].Addr()).RLock("plain"))
 		got := make(chan error, 1)
 		go func() {
-			_, err := f.multiWithPlain().TryLock(testContext(t), 1500*time.Millisecond, 0)
+			_, err := f.multiWithPlain().TryLock(groups.TestContext(t), 1500*time.Millisecond, 0)
 			got <- err
 		}()
 		redistest.Eventually(t, time.Second, "the waiter subscribes", func() bool { return f.hasSubscriber(0) })
@@ -88,8 +89,8 @@ func TestAWaitThatEndsInTheFirstQuorumRoundReportsEarlierContention(t *testing.T
 			f.injectFault(i, "orders", faultproxy.Gate(gate))
 		}
 		time.Sleep(time.Second) // leaves less than a round's timeout
-		mustUnlock(t, other)
-		wantErr(t, "TryLock", <-got, holdfast.ErrNotAcquired)
+		groups.MustUnlock(t, other)
+		groups.WantErr(t, "TryLock", <-got, holdfast.ErrNotAcquired)
 		close(gate)
 	})
 }
@@ -102,7 +103,7 @@ func TestCancellationAfterAnUnansweredQuorumRoundDoesNotReportContention(t *test
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		for range 3 {
-			other := mustLock(t, newClient(t, f.servers[0].Addr()).RLock("plain"))
+			other := groups.MustLock(t, groups.NewClient(t, f.servers[0].Addr()).RLock("plain"))
 			gate := make(chan struct{})
 			got := make(chan error, 1)
 			ctx, cancel := context.WithCancel(context.Background())
@@ -114,9 +115,9 @@ func TestCancellationAfterAnUnansweredQuorumRoundDoesNotReportContention(t *test
 			for _, i := range []int{1, 2} {
 				f.injectFault(i, "orders", faultproxy.GateRequest(gate))
 			}
-			mustUnlock(t, other)
-			redistest.Eventually(t, 5*time.Second, "the plain member is acquired", func() bool { return countKeys(t, f.servers[0], "plain") == 1 })
-			redistest.Eventually(t, 5*time.Second, "the plain member is rolled back", func() bool { return countKeys(t, f.servers[0], "plain") == 0 })
+			groups.MustUnlock(t, other)
+			redistest.Eventually(t, 5*time.Second, "the plain member is acquired", func() bool { return groups.CountKeys(t, f.servers[0], "plain") == 1 })
+			redistest.Eventually(t, 5*time.Second, "the plain member is rolled back", func() bool { return groups.CountKeys(t, f.servers[0], "plain") == 0 })
 			cancel()
 			err := <-got
 			if strings.Contains(err.Error(), "another owner") {
@@ -138,12 +139,12 @@ func TestALocalWaiterBehindAMultiLockIsNotDelayedByAQuorumServer(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		gate := make(chan struct{})
 		f.blackHole(true, 2)
-		mustUnlock(t, mustLock(t, f.lock)) // marks server 2 as unresponsive
+		groups.MustUnlock(t, groups.MustLock(t, f.lock)) // marks server 2 as unresponsive
 		f.blackHole(false, 2)
-		other := mustLock(t, newClient(t, f.servers[0].Addr()).RLock("plain"))
+		other := groups.MustLock(t, groups.NewClient(t, f.servers[0].Addr()).RLock("plain"))
 		first := make(chan holdfast.Hold, 1)
 		go func() {
-			h, err := f.multiWithPlain().Lock(testContext(t))
+			h, err := f.multiWithPlain().Lock(groups.TestContext(t))
 			if err != nil {
 				t.Error(err)
 			}
@@ -154,17 +155,17 @@ func TestALocalWaiterBehindAMultiLockIsNotDelayedByAQuorumServer(t *testing.T) {
 		second := make(chan struct{})
 		go func() {
 			defer close(second)
-			if h, err := f.clients[0].RLock("plain").Lock(testContext(t)); err != nil {
+			if h, err := f.clients[0].RLock("plain").Lock(groups.TestContext(t)); err != nil {
 				t.Error(err)
 			} else {
-				mustUnlock(t, h)
+				groups.MustUnlock(t, h)
 			}
 		}()
 		time.Sleep(100 * time.Millisecond) // until the second caller is queued
-		mustUnlock(t, other)
-		mustUnlock(t, <-first)
+		groups.MustUnlock(t, other)
+		groups.MustUnlock(t, <-first)
 		// The bound is shorter than server 2's read timeout.
-		redistest.Await(t, readTimeout-100*time.Millisecond, "the second caller acquires", second)
+		redistest.Await(t, groups.ReadTimeout-100*time.Millisecond, "the second caller acquires", second)
 		close(gate)
 	})
 }
@@ -176,7 +177,7 @@ func TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		held := []holdfast.Hold{mustLock(t, f.direct[0]), mustLock(t, f.direct[1])}
+		held := []holdfast.Hold{groups.MustLock(t, f.direct[0]), groups.MustLock(t, f.direct[1])}
 		gate := 0 // the member for which the call waits
 		if f.proxies[1].Addr() < f.proxies[0].Addr() {
 			gate = 1
@@ -193,14 +194,14 @@ func TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError(t *testing.T) {
 		}()
 		time.Sleep(100 * time.Millisecond) // for the contended rounds
 		defer f.delayAcquireReplies(1-gate, 2)()
-		mustUnlock(t, held[gate])
+		groups.MustUnlock(t, held[gate])
 		redistest.Eventually(t, 100*time.Millisecond, "a round starts before the deadline", func() bool {
 			return len(f.proxies[2].Log()) > 0
 		})
 
 		err := <-got
-		wantErr(t, "Lock", err, context.DeadlineExceeded)
-		wantErr(t, "Lock", err, holdfast.ErrNotAcquired)
+		groups.WantErr(t, "Lock", err, context.DeadlineExceeded)
+		groups.WantErr(t, "Lock", err, holdfast.ErrNotAcquired)
 		// The free member may be one of them, if a round found it still locked by the previous one.
 		if got := strings.Count(err.Error(), `member "orders" on `); got < 2 {
 			t.Errorf("Lock: got %d members in the error %q, want the majority that was busy", got, err)

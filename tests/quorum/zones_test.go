@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -10,11 +10,12 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // These tests check that a quorum lock runs at the pace of its fastest majority.
 
-func openMultiOfQuorum(p process) holdfast.Lock { return p[0].MultiLock(openQuorum(p)) }
+func openMultiOfQuorum(p groups.Process) holdfast.Lock { return p[0].MultiLock(groups.OpenQuorum(p)) }
 
 // A turn takes 10 ms of work and up to three round trips to the majority.
 func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
@@ -23,40 +24,40 @@ func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
 	for name, c := range map[string]struct {
 		zones     []zone
 		slowdown  time.Duration // of the first server, while the callers are waiting
-		open      func(process) holdfast.Lock
+		open      func(groups.Process) holdfast.Lock
 		perSecond float64
 	}{
-		"one zone":               {equidistantZones(1, 2*ms), 0, openQuorum, 75},
-		"two zones":              {equidistantZones(2, 2*ms), 0, openQuorum, 57},
-		"three zones":            {three, 0, openQuorum, 57},
-		"four zones":             {equidistantZones(4, 2*ms), 30 * ms, openQuorum, 57},
-		"a slow server":          {three, 30 * ms, openQuorum, 57},
-		"a very slow server":     {three, 300 * ms, openQuorum, 57},
+		"one zone":               {equidistantZones(1, 2*ms), 0, groups.OpenQuorum, 75},
+		"two zones":              {equidistantZones(2, 2*ms), 0, groups.OpenQuorum, 57},
+		"three zones":            {three, 0, groups.OpenQuorum, 57},
+		"four zones":             {equidistantZones(4, 2*ms), 30 * ms, groups.OpenQuorum, 57},
+		"a slow server":          {three, 30 * ms, groups.OpenQuorum, 57},
+		"a very slow server":     {three, 300 * ms, groups.OpenQuorum, 57},
 		"in a multi lock":        {three, 30 * ms, openMultiOfQuorum, 57},
-		"slow for only two":      {three, 4 * ms, openQuorum, 50},
-		"the first zone distant": {[]zone{{0, 20 * ms, 20 * ms}, {20 * ms, 0, 2 * ms}, {20 * ms, 2 * ms, 0}}, 0, openQuorum, 28},
-		"the last zone distant":  {[]zone{{0, 2 * ms, 20 * ms}, {2 * ms, 0, 20 * ms}, {20 * ms, 20 * ms, 0}}, 0, openQuorum, 28},
+		"slow for only two":      {three, 4 * ms, groups.OpenQuorum, 50},
+		"the first zone distant": {[]zone{{0, 20 * ms, 20 * ms}, {20 * ms, 0, 2 * ms}, {20 * ms, 2 * ms, 0}}, 0, groups.OpenQuorum, 28},
+		"the last zone distant":  {[]zone{{0, 2 * ms, 20 * ms}, {2 * ms, 0, 20 * ms}, {20 * ms, 20 * ms, 0}}, 0, groups.OpenQuorum, 28},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			if name != "a slow server" && name != "the first zone distant" {
 				redistest.Long(t)
 			}
 			f := newLoadFixture(t, len(c.zones), redistest.RoundTrip)
-			defer f.stop()
-			var processes []process
+			defer f.Stop()
+			var processes []groups.Process
 			for _, z := range c.zones {
 				processes = append(processes, f.connect(f.newProcessIn(z)), f.connect(f.newProcessIn(z)))
 			}
-			var loops []*loop
+			var loops []*groups.Loop
 			for _, p := range processes {
-				loops = append(loops, f.keepBusy(c.open(p), 10*ms))
+				loops = append(loops, f.KeepBusy(c.open(p), 10*ms))
 			}
 			time.Sleep(200 * ms)
-			f.servers[0].SetRoundTrip(redistest.RoundTrip + c.slowdown)
+			f.Servers[0].SetRoundTrip(redistest.RoundTrip + c.slowdown)
 			time.Sleep(min(30*c.slowdown, 4*time.Second))
-			f.servers = nil // counting the slow server's requests would prolong the period
-			got := f.measure(1500*ms, loops)
-			if got.perSecond < c.perSecond || got.leastShare < 0.6 {
+			f.Servers = nil // counting the slow server's requests would prolong the period
+			got := f.Measure(1500*ms, loops)
+			if got.PerSecond < c.perSecond || got.LeastShare < 0.6 {
 				t.Errorf("got %+v, want %v a second and 0.6 of an even share", got, c.perSecond)
 			}
 		})
@@ -70,32 +71,32 @@ func TestASlowServerDelaysNoCallWithoutContention(t *testing.T) {
 		p := f.connect(f.newProcessIn(zone{150 * ms, 0, 0}))
 		var articles []holdfast.Lock
 		for i := range 5 {
-			articles = append(articles, p.quorum(fmt.Sprint("article ", i)))
+			articles = append(articles, p.Quorum(fmt.Sprint("article ", i)))
 		}
-		for _, l := range []holdfast.Lock{openQuorum(p), p[0].MultiLock(articles...)} {
+		for _, l := range []holdfast.Lock{groups.OpenQuorum(p), p[0].MultiLock(articles...)} {
 			for _, work := range []time.Duration{0, time.Second} { // the slow member joins, or not
 				start := time.Now()
-				outer := mustLock(t, l)
+				outer := groups.MustLock(t, l)
 				time.Sleep(work)
 				inner, err := l.Lock(outer.Context(t.Context()))
 				if err != nil || inner.Count() != 2 {
 					t.Fatalf("reentry: got %v, %v, want a hold count of 2", inner, err)
 				}
 				_, err = l.TryLock(t.Context(), 0, 0)
-				wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+				groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 				for _, query := range []func(context.Context) (bool, error){l.IsLocked, l.IsHeld} {
 					if got, err := query(inner.Context(t.Context())); !got || err != nil {
 						t.Errorf("a query got %v, %v, want true", got, err)
 					}
 				}
-				wantErr(t, "Extend", outer.Extend(t.Context(), time.Minute), nil)
-				mustUnlock(t, inner)
-				mustUnlock(t, outer)
+				groups.WantErr(t, "Extend", outer.Extend(t.Context(), time.Minute), nil)
+				groups.MustUnlock(t, inner)
+				groups.MustUnlock(t, outer)
 				if took := time.Since(start) - work; took > 30*ms {
 					t.Errorf("%s with %v of work: got %v, want at most 30ms", l.Name(), work, took)
 				}
 				time.Sleep(2 * time.Second)
-				awaitEmpty(t, f.servers...)
+				groups.AwaitEmpty(t, f.Servers...)
 			}
 		}
 	})
@@ -115,17 +116,17 @@ func TestContendersWithoutAQueueOutpaceASlowServer(t *testing.T) {
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := newLoadFixture(t, 3, ms/5)
-			defer f.stop()
-			for _, s := range f.servers {
+			defer f.Stop()
+			for _, s := range f.Servers {
 				s.Do(t.Context(), "ACL", "SETUSER", "default", "-@sortedset")
 			}
-			var loops []*loop
+			var loops []*groups.Loop
 			for _, z := range slices.Repeat([]zone{{0, 20 * ms, 20 * ms}, {20 * ms, 0, 2 * ms}, {20 * ms, 2 * ms, 0}}, 2) {
 				p := f.connect(f.newProcessIn(z))
 				l := p[0].RedLock(p[0].RLock("orders", c.opts...), p[1].RLock("orders", c.opts...), p[2].RLock("orders", c.opts...))
-				loops = append(loops, f.keepBusy(l, 10*ms))
+				loops = append(loops, f.KeepBusy(l, 10*ms))
 			}
-			if got := f.measure(10*time.Second, loops).perSecond; got < c.want {
+			if got := f.Measure(10*time.Second, loops).PerSecond; got < c.want {
 				t.Errorf("got %v calls a second, want at least %v", got, c.want)
 			}
 		})
@@ -151,8 +152,8 @@ func TestADistantMajorityGrantsASingleAttempt(t *testing.T) {
 				f.connect(p)
 			}
 			start := time.Now()
-			h, err := openQuorum(p).TryLock(t.Context(), 0, c.lease)
-			if wantErr(t, "TryLock", err, c.want); err == nil && c.lease > 0 && c.connected {
+			h, err := groups.OpenQuorum(p).TryLock(t.Context(), 0, c.lease)
+			if groups.WantErr(t, "TryLock", err, c.want); err == nil && c.lease > 0 && c.connected {
 				<-h.Done()
 				if got := time.Since(start); got >= c.lease {
 					t.Errorf("got a hold that was trusted for %v, want less than its lease", got)
@@ -168,11 +169,11 @@ func TestADistantServerJoinsAHoldWithAShortLease(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
 		p := f.connect(f.newProcessIn(zone{0, 0, 120 * ms}))
-		h := mustLock(t, openQuorum(p), holdfast.WithLease(2*time.Second))
+		h := groups.MustLock(t, groups.OpenQuorum(p), holdfast.WithLease(2*time.Second))
 		time.Sleep(time.Second)
-		if got := countKeys(t, f.servers[2], "orders"); got != 1 {
+		if got := groups.CountKeys(t, f.Servers[2], "orders"); got != 1 {
 			t.Errorf("got %d keys on the distant server, want 1", got)
 		}
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 	})
 }

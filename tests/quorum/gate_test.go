@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // These tests check that clients agree on the gate of a quorum lock. Callers at different
@@ -17,21 +18,21 @@ import (
 
 // wantToWaitAtTheFirstServer checks that p's next call for name joins the advisory queue of
 // only that server. It then unlocks held, which blocks the call.
-func (f *loadFixture) wantToWaitAtTheFirstServer(p process, name string, held holdfast.Hold) {
+func (f *loadFixture) wantToWaitAtTheFirstServer(p groups.Process, name string, held holdfast.Hold) {
 	f.Helper()
-	w := fixture.StartWaiter(f.Context(), p.quorum(name))
+	w := fixture.StartWaiter(f.Context(), p.Quorum(name))
 	time.Sleep(200 * ms)
 	var got []int
-	for _, s := range f.servers {
-		got = append(got, countKeys(f.T, s, keys.AdvisoryQueue(name)))
+	for _, s := range f.Servers {
+		got = append(got, groups.CountKeys(f.T, s, keys.AdvisoryQueue(name)))
 	}
 	if want := []int{1, 0, 0}; !slices.Equal(got, want) {
 		f.Errorf("%s: got %v queues on the servers, want %v", name, got, want)
 	}
-	mustUnlock(f.T, held)
+	groups.MustUnlock(f.T, held)
 	redistest.Await(f.T, time.Second, "the waiter acquires", w.Done)
-	wantErr(f.T, "Lock", w.Err, nil)
-	mustUnlock(f.T, w.Hold)
+	groups.WantErr(f.T, "Lock", w.Err, nil)
+	groups.MustUnlock(f.T, w.Hold)
 }
 
 // After about a second, a waiter reads the gate's holder and then those of the other members.
@@ -41,16 +42,16 @@ func TestAReleaseDuringAProbeDoesNotMoveTheGate(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		const roundTrip = 10 * ms
 		f := newLoadFixture(t, 3, roundTrip)
-		f.servers[2].SetRoundTrip(roundTrip + ms) // so that the first server is among those that reply
-		holder, waiter := f.newProcess(), f.newProcess()
+		f.Servers[2].SetRoundTrip(roundTrip + ms) // so that the first server is among those that reply
+		holder, waiter := f.NewProcess(), f.NewProcess()
 		for hold := time.Second; hold < time.Second+8*roundTrip; hold += roundTrip / 2 {
 			name := fmt.Sprint("held for ", hold)
-			held := mustLock(t, holder.quorum(name))
-			w := fixture.StartWaiter(t.Context(), waiter.quorum(name))
+			held := groups.MustLock(t, holder.Quorum(name))
+			w := fixture.StartWaiter(t.Context(), waiter.Quorum(name))
 			time.Sleep(hold)
-			mustUnlock(t, held)
+			groups.MustUnlock(t, held)
 			redistest.Await(t, time.Second, "the waiter acquires", w.Done)
-			wantErr(t, "Lock", w.Err, nil)
+			groups.WantErr(t, "Lock", w.Err, nil)
 			f.wantToWaitAtTheFirstServer(waiter, name, w.Hold)
 		}
 	})
@@ -62,19 +63,19 @@ func TestContendersTakeTurnsAlthoughTheFirstServerIsSlower(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
-		defer f.stop()
-		processes := []process{f.newProcess(), f.newProcess(), f.newProcess(), f.newProcess()}
+		defer f.Stop()
+		processes := []groups.Process{f.NewProcess(), f.NewProcess(), f.NewProcess(), f.NewProcess()}
 		for _, p := range processes {
-			mustUnlock(t, mustLock(t, p.quorum("connects")))
+			groups.MustUnlock(t, groups.MustLock(t, p.Quorum("connects")))
 		}
 		time.Sleep(time.Second)
-		f.servers[0].SetRoundTrip(5 * ms)
-		var loops []*loop
+		f.Servers[0].SetRoundTrip(5 * ms)
+		var loops []*groups.Loop
 		for _, p := range processes {
-			loops = append(loops, f.keepBusy(openQuorum(p), 20*ms))
+			loops = append(loops, f.KeepBusy(groups.OpenQuorum(p), 20*ms))
 			time.Sleep(2 * ms)
 		}
-		if got := f.measure(2*time.Second, loops); got.leastShare < 0.5 {
+		if got := f.Measure(2*time.Second, loops); got.LeastShare < 0.5 {
 			t.Errorf("got %+v, want half an even share", got)
 		}
 	})

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"testing"

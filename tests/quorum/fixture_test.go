@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A quorumFixture is a quorum lock of "orders" on several servers, each behind a fault
@@ -31,18 +32,18 @@ func newQuorumFixture(t *testing.T, n int, opts ...holdfast.Option) *quorumFixtu
 	for range n {
 		s := redistest.Start(t)
 		proxy := faultproxy.New(t, s.Addr(), 1)
-		c := newClient(t, proxy.Addr(), opts...)
+		c := groups.NewClient(t, proxy.Addr(), opts...)
 		t.Cleanup(func() { proxy.BlackHole(false) }) // otherwise Close would wait for replies
 		if first == nil {
 			first = c
 		}
 		f.servers, f.proxies, f.clients = append(f.servers, s), append(f.proxies, proxy), append(f.clients, c)
 		members = append(members, c.RLock("orders"))
-		f.direct = append(f.direct, newClient(t, s.Addr()).RLock("orders"))
+		f.direct = append(f.direct, groups.NewClient(t, s.Addr()).RLock("orders"))
 	}
 	f.lock, f.members = first.RedLock(members...), members
-	mustUnlock(t, f.lockAllMembers()) // load the scripts on all servers
-	awaitEmpty(t, f.servers...)
+	groups.MustUnlock(t, f.lockAllMembers()) // load the scripts on all servers
+	groups.AwaitEmpty(t, f.servers...)
 	return f
 }
 
@@ -53,7 +54,7 @@ func (f *quorumFixture) multiWithPlain() holdfast.Lock {
 
 // useLongReadTimeout gives member i a client that waits 10 s for a reply.
 func (f *quorumFixture) useLongReadTimeout(i int) {
-	f.members[i] = newClientWithTimeout(f.T, f.proxies[i].Addr(), 10*time.Second).RLock("orders")
+	f.members[i] = groups.NewClientWithTimeout(f.T, f.proxies[i].Addr(), 10*time.Second).RLock("orders")
 	f.lock = f.clients[0].RedLock(f.members...)
 }
 
@@ -79,7 +80,7 @@ func (f *quorumFixture) injectFault(i int, word string, d faultproxy.Decision) {
 // joined the hold.
 func (f *quorumFixture) lockAllMembers(opts ...holdfast.AcquireOption) holdfast.Hold {
 	f.Helper()
-	h := mustLock(f.T, f.lock, opts...)
+	h := groups.MustLock(f.T, f.lock, opts...)
 	redistest.Eventually(f.T, time.Second, "all members are held", func() bool { return f.holdsAllMembers(h, 1) })
 	return h
 }
@@ -88,7 +89,7 @@ func (f *quorumFixture) lockAllMembers(opts ...holdfast.AcquireOption) holdfast.
 // would not prove that, because a member that replies late may be released again.
 func (f *quorumFixture) holdsAllMembers(h holdfast.Hold, count int) bool {
 	for _, m := range f.members {
-		if n, err := m.HoldCount(h.Context(testContext(f.T))); n != count || err != nil {
+		if n, err := m.HoldCount(h.Context(groups.TestContext(f.T))); n != count || err != nil {
 			return false
 		}
 	}
@@ -99,7 +100,7 @@ func (f *quorumFixture) holdsAllMembers(h holdfast.Hold, count int) bool {
 func (f *quorumFixture) lockedServers() (n int) {
 	for _, s := range f.servers {
 		if s.Running() {
-			n += countKeys(f.T, s, "orders")
+			n += groups.CountKeys(f.T, s, "orders")
 		}
 	}
 	return n
@@ -113,7 +114,7 @@ func (f *quorumFixture) awaitFree(within time.Duration) {
 
 // hasSubscriber reports whether a waiter is subscribed to a lock's channel on server i.
 func (f *quorumFixture) hasSubscriber(i int) bool {
-	channels, _ := f.servers[i].Do(testContext(f.T), "PUBSUB", "CHANNELS", "redisson_lock__channel*").Val().([]any)
+	channels, _ := f.servers[i].Do(groups.TestContext(f.T), "PUBSUB", "CHANNELS", "redisson_lock__channel*").Val().([]any)
 	return len(channels) > 0
 }
 
@@ -124,7 +125,7 @@ func (f *quorumFixture) wantNoMajority(err error, members ...int) {
 	if errors.Is(err, holdfast.ErrNotAcquired) {
 		f.Errorf("got %v, want an error that is not ErrNotAcquired", err)
 	}
-	wantErrText(f.T, "TryLock", err, "majority", "orders")
+	groups.WantErrText(f.T, "TryLock", err, "majority", "orders")
 	f.wantMembersNamed("TryLock", err, members...)
 }
 
@@ -133,7 +134,7 @@ func (f *quorumFixture) wantNoMajority(err error, members ...int) {
 func (f *quorumFixture) wantMembersNamed(op string, err error, members ...int) {
 	f.Helper()
 	for _, i := range members {
-		wantErrText(f.T, op, err, fmt.Sprintf(`member "orders" on %s/0`, f.proxies[i].Addr()))
+		groups.WantErrText(f.T, op, err, fmt.Sprintf(`member "orders" on %s/0`, f.proxies[i].Addr()))
 	}
 }
 
@@ -147,7 +148,7 @@ func startQuorumServers(t *testing.T, n int) (servers []*redistest.Server, newLo
 		var locks []holdfast.Lock
 		var first *holdfast.Client
 		for _, s := range servers {
-			c := newClient(t, s.Addr(), opts...)
+			c := groups.NewClient(t, s.Addr(), opts...)
 			if first == nil {
 				first = c
 			}

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"fmt"
@@ -7,40 +7,41 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 func TestAQuorumOfAnySizeNeedsMoreThanHalfOfItsServers(t *testing.T) {
 	t.Parallel()
 	for n, majority := range map[int]int{1: 1, 2: 2, 4: 3} {
 		redistest.RunVirtual(t, fmt.Sprint(n), func(t *testing.T) {
-			f, ctx := newQuorumFixture(t, n), testContext(t)
+			f, ctx := newQuorumFixture(t, n), groups.TestContext(t)
 			for _, l := range f.direct[majority:] {
-				mustLock(t, l)
+				groups.MustLock(t, l)
 			}
 			for _, lock := range []holdfast.Lock{f.lock, f.multiWithPlain()} {
-				other := mustLock(t, f.direct[0])
+				other := groups.MustLock(t, f.direct[0])
 				_, err := lock.TryLock(ctx, 0, 0)
-				wantErr(t, "TryLock with one server too few", err, holdfast.ErrNotAcquired)
-				mustUnlock(t, other)
+				groups.WantErr(t, "TryLock with one server too few", err, holdfast.ErrNotAcquired)
+				groups.MustUnlock(t, other)
 
-				h := mustLock(t, lock)
-				inner := mustLockWith(t, h.Context(ctx), lock)
+				h := groups.MustLock(t, lock)
+				inner := groups.MustLockWith(t, h.Context(ctx), lock)
 				if count, err := lock.HoldCount(h.Context(ctx)); count != 2 || err != nil {
 					t.Errorf("HoldCount: got %d, %v, want 2", count, err)
 				}
-				wantErr(t, "Extend", h.Extend(ctx, time.Minute), nil)
-				mustUnlock(t, inner)
-				mustUnlock(t, h)
+				groups.WantErr(t, "Extend", h.Extend(ctx, time.Minute), nil)
+				groups.MustUnlock(t, inner)
+				groups.MustUnlock(t, h)
 
-				h = mustLock(t, lock)
+				h = groups.MustLock(t, lock)
 				f.servers[0].Do(ctx, "DEL", "orders")
-				wantErr(t, "Unlock with one server too few", h.Unlock(ctx), holdfast.ErrLost)
+				groups.WantErr(t, "Unlock with one server too few", h.Unlock(ctx), holdfast.ErrLost)
 			}
-			h := mustLock(t, f.lock)
+			h := groups.MustLock(t, f.lock)
 			if freed, err := f.lock.ForceUnlock(ctx); !freed || err != nil {
 				t.Errorf("ForceUnlock: got %v, %v, want true", freed, err)
 			}
-			wantErr(t, "Extend after ForceUnlock", h.Extend(ctx, time.Minute), holdfast.ErrLost)
+			groups.WantErr(t, "Extend after ForceUnlock", h.Extend(ctx, time.Minute), holdfast.ErrLost)
 		})
 	}
 }
@@ -49,9 +50,9 @@ func TestAQuorumOfAnySizeNeedsMoreThanHalfOfItsServers(t *testing.T) {
 func TestAQuorumLockOnHalfOfItsServersIsNotLocked(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		f, ctx := newQuorumFixture(t, 4), testContext(t)
-		mustLock(t, f.direct[0])
-		mustLock(t, f.direct[1])
+		f, ctx := newQuorumFixture(t, 4), groups.TestContext(t)
+		groups.MustLock(t, f.direct[0])
+		groups.MustLock(t, f.direct[1])
 		for _, hung := range []bool{false, true} {
 			f.blackHole(hung, 0)
 			start := time.Now()
@@ -59,15 +60,15 @@ func TestAQuorumLockOnHalfOfItsServersIsNotLocked(t *testing.T) {
 				t.Errorf("IsLocked: got %v, %v, want false", locked, err)
 			}
 			_, err := f.lock.RemainingTTL(ctx)
-			wantErr(t, "RemainingTTL", err, holdfast.ErrNotHeld)
+			groups.WantErr(t, "RemainingTTL", err, holdfast.ErrNotHeld)
 			if took := time.Since(start); took > time.Second {
 				t.Errorf("got the results after %v, want at most 1s", took)
 			}
 		}
 		f.blackHole(true, 1)
 		_, err := f.lock.IsLocked(ctx)
-		wantErr(t, "IsLocked with half of the servers", err, holdfast.ErrUnavailable)
+		groups.WantErr(t, "IsLocked with half of the servers", err, holdfast.ErrUnavailable)
 		_, err = f.lock.ForceUnlock(ctx)
-		wantErr(t, "ForceUnlock with half of the servers", err, holdfast.ErrUnavailable)
+		groups.WantErr(t, "ForceUnlock with half of the servers", err, holdfast.ErrUnavailable)
 	})
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"slices"
@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // afterRoundTimeout is longer than a round waits for a member's reply.
@@ -46,7 +47,7 @@ func (f *quorumFixture) wantUnlockToFail(h holdfast.Hold, open <-chan struct{}) 
 	if n := f.lockedServers(); n != 3 {
 		f.Errorf("before Unlock: got the key on %d servers, want 3", n)
 	}
-	wantErrText(f.T, "Unlock", h.Unlock(testContext(f.T)), `member "orders" on 127.0.0.1:`)
+	groups.WantErrText(f.T, "Unlock", h.Unlock(groups.TestContext(f.T)), `member "orders" on 127.0.0.1:`)
 }
 
 // One member's acquire was executed without a reply, and another's release hangs.
@@ -58,8 +59,8 @@ func TestUnlockCountsAnUnansweredAcquireAsPossiblyHeld(t *testing.T) {
 		gate := make(chan struct{})
 		f.withholdRepliesAndReleases(0, gate)
 		// Returns with a majority, possibly before server 0 has executed its acquire.
-		h := mustLock(t, f.lock)
-		redistest.Eventually(t, 5*time.Second, "the acquire is executed", func() bool { return countKeys(t, f.servers[0], "orders") == 1 })
+		h := groups.MustLock(t, f.lock)
+		redistest.Eventually(t, 5*time.Second, "the acquire is executed", func() bool { return groups.CountKeys(t, f.servers[0], "orders") == 1 })
 		f.blackHole(true, 0)
 		f.wantUnlockToFail(h, gate)
 		close(gate)
@@ -77,8 +78,8 @@ func TestUnlockCountsAnUnansweredAcquireAfterADisconnect(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		gate := make(chan struct{})
 		f.withholdRepliesAndReleases(0, gate)
-		h := mustLock(t, f.lock)
-		redistest.Eventually(t, 5*time.Second, "the acquire is executed", func() bool { return countKeys(t, f.servers[0], "orders") == 1 })
+		h := groups.MustLock(t, f.lock)
+		redistest.Eventually(t, 5*time.Second, "the acquire is executed", func() bool { return groups.CountKeys(t, f.servers[0], "orders") == 1 })
 		f.disconnect(0)
 		f.wantUnlockToFail(h, gate)
 		close(gate)
@@ -94,7 +95,7 @@ func TestUnlockCountsAnUnansweredAcquireOfAnEarlierRound(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.direct[1])
+		other := groups.MustLock(t, f.direct[1])
 		gate := make(chan struct{})
 		f.withholdRepliesAndReleases(0, gate)
 		type res struct {
@@ -103,15 +104,15 @@ func TestUnlockCountsAnUnansweredAcquireOfAnEarlierRound(t *testing.T) {
 		}
 		got := make(chan res, 1)
 		go func() {
-			h, err := f.lock.TryLock(testContext(t), 15*time.Second, 0)
+			h, err := f.lock.TryLock(groups.TestContext(t), 15*time.Second, 0)
 			got <- res{h, err}
 		}()
-		redistest.Eventually(t, 5*time.Second, "the acquire is executed", func() bool { return countKeys(t, f.servers[0], "orders") == 1 })
+		redistest.Eventually(t, 5*time.Second, "the acquire is executed", func() bool { return groups.CountKeys(t, f.servers[0], "orders") == 1 })
 		time.Sleep(afterRoundTimeout) // that round times out
 		f.disconnect(0)               // the next one cannot connect
-		mustUnlock(t, other)
+		groups.MustUnlock(t, other)
 		r := <-got
-		wantErr(t, "TryLock", r.err, nil)
+		groups.WantErr(t, "TryLock", r.err, nil)
 		f.wantUnlockToFail(r.h, gate)
 		close(gate)
 		_ = f.proxies[0].Refuse(false)
@@ -125,12 +126,12 @@ func TestUnlockCountsAnUnansweredAcquireOfTheKeeper(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
-		other := mustLock(t, f.direct[0])
-		h := mustLock(t, f.lock)
+		other := groups.MustLock(t, f.direct[0])
+		h := groups.MustLock(t, f.lock)
 		gate := make(chan struct{})
 		f.withholdRepliesAndReleases(0, gate)
-		mustUnlock(t, other)
-		redistest.Eventually(t, 5*time.Second, "the keeper's acquire is executed", func() bool { return countKeys(t, f.servers[0], "orders") == 1 })
+		groups.MustUnlock(t, other)
+		redistest.Eventually(t, 5*time.Second, "the keeper's acquire is executed", func() bool { return groups.CountKeys(t, f.servers[0], "orders") == 1 })
 		time.Sleep(afterRoundTimeout) // the acquire times out
 		f.wantUnlockToFail(h, gate)
 		close(gate)
@@ -149,7 +150,7 @@ func TestUnlockCountsAMemberWithUnansweredRenewals(t *testing.T) {
 		gate := make(chan struct{})
 		f.withholdRepliesAndReleases(0, gate)
 		time.Sleep(3200 * time.Millisecond) // the member's trust window ends
-		wantErr(t, "Err", h.Err(), nil)
+		groups.WantErr(t, "Err", h.Err(), nil)
 		f.wantUnlockToFail(h, gate)
 		close(gate)
 	})

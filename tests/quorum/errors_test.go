@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // Two of three servers are dead. The errors of TryLock, Lock and IsLocked name them, and
@@ -22,16 +23,16 @@ func TestADeadMajorityIsNotReportedAsContention(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
 		f.servers[0].Kill()
 		f.servers[1].Kill()
-		_, err := f.lock.TryLock(testContext(t), 0, 0)
+		_, err := f.lock.TryLock(groups.TestContext(t), 0, 0)
 		f.wantNoMajority(err, 0, 1)
-		_, err = f.lock.TryLock(testContext(t), 500*time.Millisecond, 0)
+		_, err = f.lock.TryLock(groups.TestContext(t), 500*time.Millisecond, 0)
 		f.wantNoMajority(err, 0, 1)
 		ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 		defer cancel()
 		_, err = f.lock.Lock(ctx)
-		wantErr(t, "Lock", err, context.DeadlineExceeded)
+		groups.WantErr(t, "Lock", err, context.DeadlineExceeded)
 		f.wantNoMajority(err, 0, 1)
-		_, err = f.lock.IsLocked(testContext(t))
+		_, err = f.lock.IsLocked(groups.TestContext(t))
 		f.wantMembersNamed("IsLocked", err, 0, 1)
 		f.awaitFree(2 * time.Second)
 	})
@@ -44,12 +45,12 @@ func TestAQuorumErrorCountsAndQuotesErrorReplies(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5)
 		for _, s := range f.servers[:2] {
-			s.Do(testContext(t), "SET", "orders", "no lock")
+			s.Do(groups.TestContext(t), "SET", "orders", "no lock")
 		}
 		f.servers[4].Kill()
-		f.direct[2].Lock(testContext(t))
-		_, err := f.lock.TryLock(testContext(t), 0, 0)
-		wantErrText(t, "TryLock", err, "4 of 5 servers replied and 1 agreed", "WRONGTYPE")
+		f.direct[2].Lock(groups.TestContext(t))
+		_, err := f.lock.TryLock(groups.TestContext(t), 0, 0)
+		groups.WantErrText(t, "TryLock", err, "4 of 5 servers replied and 1 agreed", "WRONGTYPE")
 	})
 }
 
@@ -71,7 +72,7 @@ func TestErrUnavailableOnlyIfUnresponsiveServersCouldChangeTheOutcome(t *testing
 			2: {f.lock, false},
 		} {
 			if refusing > 0 {
-				f.servers[refusing-1].Do(testContext(t), "SET", "orders", "theirs") // WRONGTYPE
+				f.servers[refusing-1].Do(groups.TestContext(t), "SET", "orders", "theirs") // WRONGTYPE
 			}
 			var calls sync.WaitGroup
 			for op, call := range map[string]func(ctx context.Context) error{
@@ -83,7 +84,7 @@ func TestErrUnavailableOnlyIfUnresponsiveServersCouldChangeTheOutcome(t *testing
 					continue // it tries the members in order, and the unresponsive one may be first
 				}
 				calls.Go(func() {
-					err := call(testContext(t))
+					err := call(groups.TestContext(t))
 					if err == nil || errors.Is(err, holdfast.ErrUnavailable) != row.unavailable || strings.Contains(err.Error(), "WRONGTYPE") == row.unavailable {
 						t.Errorf("%s of %s, %d refuse: got %v, which is ErrUnavailable: %v, want %v",
 							op, row.lock.Name(), refusing, err, errors.Is(err, holdfast.ErrUnavailable), row.unavailable)
@@ -92,11 +93,11 @@ func TestErrUnavailableOnlyIfUnresponsiveServersCouldChangeTheOutcome(t *testing
 			}
 			calls.Wait()
 		}
-		f.servers[1].Do(testContext(t), "DEL", "orders")
+		f.servers[1].Do(groups.TestContext(t), "DEL", "orders")
 		f.blackHole(true, 1)
-		_, err := f.lock.TryLock(testContext(t), 0, 0)
-		wantErrText(t, "TryLock, one refuses", err, "WRONGTYPE")
-		wantErr(t, "TryLock, one refuses", err, holdfast.ErrUnavailable)
+		_, err := f.lock.TryLock(groups.TestContext(t), 0, 0)
+		groups.WantErrText(t, "TryLock, one refuses", err, "WRONGTYPE")
+		groups.WantErr(t, "TryLock, one refuses", err, holdfast.ErrUnavailable)
 	})
 }
 
@@ -126,7 +127,7 @@ func TestTimeoutReportsTheLastCompletedAttempt(t *testing.T) {
 				return faultproxy.GateRequest(open)
 			})
 		}
-		_, err := f.lock.TryLock(testContext(t), 250*time.Millisecond, 0)
+		_, err := f.lock.TryLock(groups.TestContext(t), 250*time.Millisecond, 0)
 		f.wantNoMajority(err)
 		if err != nil && strings.Contains(err.Error(), "did not answer in time") {
 			t.Errorf("TryLock: got %v, want the first attempt's connection errors", err)
@@ -139,17 +140,17 @@ func TestADeadlineOnABusyQuorumLockReportsTheContention(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.clients[0].RedLock(f.direct...))
+		other := groups.MustLock(t, f.clients[0].RedLock(f.direct...))
 		for _, l := range []holdfast.Lock{f.lock, f.multiWithPlain()} {
 			ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 			_, err := l.Lock(ctx)
 			cancel()
-			wantErrText(t, "Lock", err, "context deadline exceeded while another owner has the lock")
+			groups.WantErrText(t, "Lock", err, "context deadline exceeded while another owner has the lock")
 			if n := strings.Count(err.Error(), "context deadline exceeded"); n != 1 {
 				t.Errorf("got %q, want it to mention the deadline once, not %d times", err, n)
 			}
 		}
-		mustUnlock(t, other)
+		groups.MustUnlock(t, other)
 	})
 }
 
@@ -158,15 +159,15 @@ func TestAQuorumWaiterFailsIfAMajorityForbidsSubscribing(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.clients[0].RedLock(f.direct...))
+		other := groups.MustLock(t, f.clients[0].RedLock(f.direct...))
 		for _, s := range f.servers {
-			s.Do(testContext(t), "ACL", "SETUSER", "default", "resetchannels")
+			s.Do(groups.TestContext(t), "ACL", "SETUSER", "default", "resetchannels")
 		}
-		_, err := f.lock.TryLock(testContext(t), 10*time.Second, 0)
-		wantErrText(t, "TryLock", err, "NOPERM", `member "orders"`)
+		_, err := f.lock.TryLock(groups.TestContext(t), 10*time.Second, 0)
+		groups.WantErrText(t, "TryLock", err, "NOPERM", `member "orders"`)
 		for _, s := range f.servers {
-			s.Do(testContext(t), "ACL", "SETUSER", "default", "allchannels")
+			s.Do(groups.TestContext(t), "ACL", "SETUSER", "default", "allchannels")
 		}
-		mustUnlock(t, other)
+		groups.MustUnlock(t, other)
 	})
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // The hold outlasts its lease and still excludes other owners from a surviving member.
@@ -17,7 +18,7 @@ func TestAQuorumHoldSurvivesTwoOfFiveServersDying(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5, holdfast.WithWatchdogTimeout(3*time.Second))
-		h := mustLock(t, f.lock)
+		h := groups.MustLock(t, f.lock)
 		f.servers[0].Kill()
 		f.servers[3].Kill()
 		select {
@@ -25,12 +26,12 @@ func TestAQuorumHoldSurvivesTwoOfFiveServersDying(t *testing.T) {
 			t.Fatalf("with three of five: got %v, want the hold to continue", h.Err())
 		case <-time.After(5 * time.Second): // beyond the lease
 		}
-		if _, err := f.direct[1].TryLock(testContext(t), 0, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
+		if _, err := f.direct[1].TryLock(groups.TestContext(t), 0, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
 			t.Errorf("TryLock of a surviving member: got %v, want ErrNotAcquired", err)
 		}
-		mustUnlock(t, h)
-		h = mustLock(t, f.lock)
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
+		h = groups.MustLock(t, f.lock)
+		groups.MustUnlock(t, h)
 		f.awaitFree(5 * time.Second)
 	})
 }
@@ -41,21 +42,21 @@ func TestAQuorumHoldSurvivesTwoOfFiveServersDying(t *testing.T) {
 func TestAnUnresponsiveMinorityDoesNotDelayLockOrReentry(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		const limit = readTimeout // shorter than the round's timeout of 500 ms
+		const limit = groups.ReadTimeout // shorter than the round's timeout of 500 ms
 		f := newQuorumFixture(t, 5)
 		f.blackHole(true, 1, 3)
 		fastest, again := time.Hour, time.Hour
 		for range 5 {
 			start := time.Now()
-			h := mustLock(t, f.lock)
+			h := groups.MustLock(t, f.lock)
 			fastest = min(fastest, time.Since(start))
 			start = time.Now()
-			inner := mustLockWith(t, h.Context(testContext(t)), f.lock)
+			inner := groups.MustLockWith(t, h.Context(groups.TestContext(t)), f.lock)
 			again = min(again, time.Since(start))
-			mustUnlock(t, inner)
-			wantErr(t, "the hold", h.Err(), nil)
+			groups.MustUnlock(t, inner)
+			groups.WantErr(t, "the hold", h.Err(), nil)
 			start = time.Now()
-			mustUnlock(t, h)
+			groups.MustUnlock(t, h)
 			if took := time.Since(start); took > 2*time.Second {
 				t.Errorf("Unlock: got a duration of %v, want at most 2s", took)
 			}
@@ -68,11 +69,11 @@ func TestAnUnresponsiveMinorityDoesNotDelayLockOrReentry(t *testing.T) {
 		}
 		f.blackHole(false, 1, 3)
 		redistest.Eventually(t, 15*time.Second, "a new hold includes the recovered servers", func() bool {
-			h := mustLock(t, f.lock)
-			defer mustUnlock(t, h)
+			h := groups.MustLock(t, f.lock)
+			defer groups.MustUnlock(t, h)
 			return f.lockedServers() == 5
 		})
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -83,10 +84,10 @@ func TestOneMembersLostRequestOrReplyIsHarmless(t *testing.T) {
 		for _, d := range []faultproxy.Decision{faultproxy.DropReply, faultproxy.DropRequest} {
 			f := newQuorumFixture(t, 3)
 			f.proxies[1].OnNew("EVALSHA", d)
-			h := mustLock(t, f.lock)
+			h := groups.MustLock(t, f.lock)
 			f.proxies[0].OnNew("EVALSHA", d)
-			mustUnlock(t, h)
-			awaitEmpty(t, f.servers...)
+			groups.MustUnlock(t, h)
+			groups.AwaitEmpty(t, f.servers...)
 		}
 	})
 }
@@ -103,7 +104,7 @@ func TestAnUnansweredMemberIsRolledBackAtTheRoundTimeout(t *testing.T) {
 		for range 3 {
 			s := redistest.Start(t)
 			proxy := faultproxy.New(t, s.Addr(), 1)
-			c := newClientWithTimeout(t, proxy.Addr(), time.Minute)
+			c := groups.NewClientWithTimeout(t, proxy.Addr(), time.Minute)
 			t.Cleanup(func() { proxy.KillAll() }) // before the client closes
 			if first == nil {
 				first = c
@@ -112,11 +113,11 @@ func TestAnUnansweredMemberIsRolledBackAtTheRoundTimeout(t *testing.T) {
 			members = append(members, c.RLock("orders"))
 		}
 		f.lock = first.RedLock(members...)
-		mustUnlock(t, mustLock(t, f.lock)) // load the scripts
+		groups.MustUnlock(t, groups.MustLock(t, f.lock)) // load the scripts
 		f.proxies[1].OnNew("EVALSHA", faultproxy.DropReply)
-		h := mustLock(t, f.lock)
-		mustUnlock(t, h)
-		awaitEmpty(t, f.servers...)
+		h := groups.MustLock(t, f.lock)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -128,14 +129,14 @@ func TestAMemberThatWasNotContactedIsNotMarkedUnresponsive(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		h := f.lockAllMembers()
-		inner := stallReentry(t, f.proxies[0], f.members[0], h)
-		again := mustLockWith(t, h.Context(testContext(t)), f.lock)
-		inner.resume()
-		wantErr(t, "the reentry", <-inner.ended, nil)
-		for _, h := range []holdfast.Hold{inner.hold, again, h} {
-			mustUnlock(t, h)
+		inner := groups.StallReentry(t, f.proxies[0], f.members[0], h)
+		again := groups.MustLockWith(t, h.Context(groups.TestContext(t)), f.lock)
+		inner.Resume()
+		groups.WantErr(t, "the reentry", <-inner.Ended, nil)
+		for _, h := range []holdfast.Hold{inner.Hold, again, h} {
+			groups.MustUnlock(t, h)
 		}
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 		if f.members[0].(*rlock.Lock).Server().IsUnresponsive() {
 			t.Error("IsUnresponsive: got true for a server that was not contacted, want false")
 		}

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A dead holder lacks the first member, which a caller keeps while it waits at a gate or breaks
@@ -19,27 +20,27 @@ func TestAKeptMemberThatWasForceUnlockedIsNoVote(t *testing.T) {
 		redistest.RunVirtual(t, fmt.Sprint("a wait of ", c.wait, ", forced after ", c.forceAfter), func(t *testing.T) {
 			f := newLoadFixture(t, 3, ms)
 			caller := f.connect(f.newProcessIn(zone{2 * ms, 2 * ms, 2 * ms}))
-			newcomer, operator := f.connect(f.newProcessIn(zone{0, 20 * ms, 0})), f.connect(f.newProcess())
+			newcomer, operator := f.connect(f.newProcessIn(zone{0, 20 * ms, 0})), f.connect(f.NewProcess())
 			f.contend(caller, operator, "orders")
 			time.Sleep(20 * ms)
 			f.leaveStaleKey(1, "orders")
 			f.leaveStaleKey(2, "orders")
 			errs := make(chan error, 2)
-			tryLock := func(p process, wait time.Duration) {
-				_, err := openQuorum(p).TryLock(t.Context(), wait, 0)
+			tryLock := func(p groups.Process, wait time.Duration) {
+				_, err := groups.OpenQuorum(p).TryLock(t.Context(), wait, 0)
 				errs <- err
 			}
 			go tryLock(caller, c.wait)
 			time.Sleep(c.forceAfter)
-			_, err := openQuorum(operator).ForceUnlock(t.Context())
-			wantErr(t, "ForceUnlock", err, nil)
+			_, err := groups.OpenQuorum(operator).ForceUnlock(t.Context())
+			groups.WantErr(t, "ForceUnlock", err, nil)
 			tryLock(newcomer, 0)
 			winner, loser := <-errs, <-errs
 			if winner != nil {
 				winner, loser = loser, winner
 			}
-			wantErr(t, "one call", winner, nil)
-			wantErr(t, "the other call", loser, holdfast.ErrNotAcquired)
+			groups.WantErr(t, "one call", winner, nil)
+			groups.WantErr(t, "the other call", loser, holdfast.ErrNotAcquired)
 		})
 	}
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // In these tests, a dead process has left its key on the server at which callers wait.
@@ -18,8 +19,8 @@ func withAndWithoutHKEYS(t *testing.T, test func(f *loadFixture)) {
 	for _, rule := range []string{"+hkeys", "-hkeys"} {
 		redistest.RunVirtual(t, rule, func(t *testing.T) {
 			f := newLoadFixture(t, 3, ms)
-			defer f.stop()
-			for _, s := range f.servers {
+			defer f.Stop()
+			for _, s := range f.Servers {
 				s.Do(t.Context(), "ACL", "SETUSER", "default", rule)
 			}
 			test(f)
@@ -28,28 +29,28 @@ func withAndWithoutHKEYS(t *testing.T, test func(f *loadFixture)) {
 }
 
 // contend makes p wait for name once, so that its next call expects a queue.
-func (f *loadFixture) contend(p, holder process, name string) {
-	held := mustLock(f.T, holder.quorum(name))
+func (f *loadFixture) contend(p, holder groups.Process, name string) {
+	held := groups.MustLock(f.T, holder.Quorum(name))
 	time.AfterFunc(20*ms, func() { _ = held.Unlock(f.Context()) })
-	mustUnlock(f.T, mustLock(f.T, p.quorum(name)))
+	groups.MustUnlock(f.T, groups.MustLock(f.T, p.Quorum(name)))
 	time.Sleep(5 * ms)
 }
 
 func TestAStaleKeyBlocksNoCallHoweverShortItsWait(t *testing.T) {
 	t.Parallel()
 	withAndWithoutHKEYS(t, func(f *loadFixture) {
-		p, holder := f.connect(f.newProcess()), f.connect(f.newProcess())
+		p, holder := f.connect(f.NewProcess()), f.connect(f.NewProcess())
 		for _, wait := range []time.Duration{2 * time.Second, 150 * ms, 30 * ms, 16 * ms, 12 * ms, 8 * ms, 3 * ms, ms, 0} {
 			for _, heldFor := range []time.Duration{0, wait*9/10 - 5*ms} {
 				name := fmt.Sprint("a wait of ", wait, " behind ", heldFor)
 				f.contend(p, holder, name)
 				f.leaveStaleKey(0, name)
 				if heldFor > 0 {
-					held := mustLock(f.T, holder.quorum(name), holdfast.WithWait(0))
+					held := groups.MustLock(f.T, holder.Quorum(name), holdfast.WithWait(0))
 					time.AfterFunc(heldFor, func() { _ = held.Unlock(f.Context()) })
 				}
 				for range 2 {
-					if err := p.quorum(name).Do(f.Context(), f.work(ms, name), holdfast.WithWait(wait)); err != nil {
+					if err := p.Quorum(name).Do(f.Context(), f.Work(ms, name), holdfast.WithWait(wait)); err != nil {
 						f.Errorf("got %v, want nil", err)
 					}
 				}
@@ -62,13 +63,13 @@ func TestAStaleKeyBlocksNoCallHoweverShortItsWait(t *testing.T) {
 func TestAStaleKeyDoesNotBlockCallsThatAreCanceled(t *testing.T) {
 	t.Parallel()
 	withAndWithoutHKEYS(t, func(f *loadFixture) {
-		p := f.connect(f.newProcess())
-		f.contend(p, f.newProcess(), "orders")
+		p := f.connect(f.NewProcess())
+		f.contend(p, f.NewProcess(), "orders")
 		f.leaveStaleKey(0, "orders")
 		for i := range 20 {
 			ctx, cancel := context.WithCancel(f.Context())
 			time.AfterFunc(100*ms, cancel)
-			if err := openQuorum(p).Do(ctx, f.work(ms, "orders")); err != nil && i > 1 {
+			if err := groups.OpenQuorum(p).Do(ctx, f.Work(ms, "orders")); err != nil && i > 1 {
 				f.Errorf("call %d: got %v, want nil", i, err)
 			}
 			<-ctx.Done()
@@ -81,12 +82,12 @@ func TestContendersKeepTheirPaceWhileAKeyIsStale(t *testing.T) {
 	t.Parallel()
 	withAndWithoutHKEYS(t, func(f *loadFixture) {
 		f.leaveStaleKey(0, "orders")
-		var loops []*loop
+		var loops []*groups.Loop
 		for range 4 {
-			loops = append(loops, f.keepBusy(openQuorum(f.newProcess()), 50*ms))
+			loops = append(loops, f.KeepBusy(groups.OpenQuorum(f.NewProcess()), 50*ms))
 		}
 		time.Sleep(2 * time.Second)
-		if got := f.measure(6*time.Second, loops); got.perSecond < 17 || got.leastShare < 0.8 {
+		if got := f.Measure(6*time.Second, loops); got.PerSecond < 17 || got.LeastShare < 0.8 {
 			f.Errorf("got %+v, want 17 a second and even shares", got)
 		}
 	})
@@ -98,17 +99,17 @@ func TestACallThatReturnsToAGateHasOnlyOneVoteThere(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
-		p, other := f.connect(f.newProcess()), f.connect(f.newProcess())
+		p, other := f.connect(f.NewProcess()), f.connect(f.NewProcess())
 		f.contend(p, other, "orders")
 		f.leaveStaleKey(1, "orders")
-		mustLock(t, other[2].RLock("orders"), holdfast.WithLease(20*ms))
-		mustUnlock(t, mustLock(t, openQuorum(p), holdfast.WithWait(400*ms)))
+		groups.MustLock(t, other[2].RLock("orders"), holdfast.WithLease(20*ms))
+		groups.MustUnlock(t, groups.MustLock(t, groups.OpenQuorum(p), holdfast.WithWait(400*ms)))
 		time.Sleep(300 * ms) // until p no longer avoids the stale member
 		f.leaveStaleKey(2, "orders")
 		time.AfterFunc(50*ms, func() { _, _ = other[0].RLock("orders").ForceUnlock(t.Context()) })
-		_, err := openQuorum(p).TryLock(t.Context(), 3*time.Second, 0)
-		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
-		awaitEmpty(t, f.servers[0])
+		_, err := groups.OpenQuorum(p).TryLock(t.Context(), 3*time.Second, 0)
+		groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		groups.AwaitEmpty(t, f.Servers[0])
 	})
 }
 
@@ -116,8 +117,8 @@ func TestAStaleKeyBlocksNoCallThatNeedsASlowServer(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
-		f.servers[2].SetRoundTrip(30 * ms)
-		p, holder := f.connect(f.newProcess()), f.connect(f.newProcess())
+		f.Servers[2].SetRoundTrip(30 * ms)
+		p, holder := f.connect(f.NewProcess()), f.connect(f.NewProcess())
 		for stale := range 2 {
 			for _, wait := range []time.Duration{5 * ms, 50 * ms, 150 * ms, 300 * ms} {
 				name := fmt.Sprint("a wait of ", wait, ", stale on ", stale)
@@ -125,7 +126,7 @@ func TestAStaleKeyBlocksNoCallThatNeedsASlowServer(t *testing.T) {
 				time.Sleep(200 * ms) // for the slow server's releases
 				f.leaveStaleKey(stale, name)
 				for range 2 {
-					wantErr(t, name, p.quorum(name).Do(t.Context(), f.work(ms), holdfast.WithWait(wait)), nil)
+					groups.WantErr(t, name, p.Quorum(name).Do(t.Context(), f.Work(ms), holdfast.WithWait(wait)), nil)
 				}
 			}
 		}
@@ -139,14 +140,14 @@ func TestAnOverloadedLockKeepsWorkingWithAStaleKeyAndASlowServer(t *testing.T) {
 	for stale := range 2 {
 		redistest.RunVirtual(t, fmt.Sprint("stale on ", stale), func(t *testing.T) {
 			f := newLoadFixture(t, 3, ms)
-			defer f.stop()
-			f.servers[2].SetRoundTrip(30 * ms)
-			processes := []process{f.connect(f.newProcess()), f.connect(f.newProcess())}
+			defer f.Stop()
+			f.Servers[2].SetRoundTrip(30 * ms)
+			processes := []groups.Process{f.connect(f.NewProcess()), f.connect(f.NewProcess())}
 			f.leaveStaleKey(stale, "orders")
 			var completed atomic.Int64
 			for i := range 1000 {
-				f.callers.Go(func() {
-					if openQuorum(processes[i%2]).Do(f.ctx, f.work(10*ms, "orders"), holdfast.WithWait(300*ms)) == nil {
+				f.Callers.Go(func() {
+					if groups.OpenQuorum(processes[i%2]).Do(f.Ctx, f.Work(10*ms, "orders"), holdfast.WithWait(300*ms)) == nil {
 						completed.Add(1)
 					}
 				})
@@ -165,10 +166,10 @@ func TestAStaleKeyAndAFullServerCauseNoBusyLoop(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
 		f.leaveStaleKey(0, "orders")
-		f.servers[2].Do(t.Context(), "CONFIG", "SET", "maxmemory", "1")
-		_, err := openQuorum(f.newProcess()).TryLock(t.Context(), 5*time.Second, 0)
-		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
-		if got := f.requestCount(); got > 300 {
+		f.Servers[2].Do(t.Context(), "CONFIG", "SET", "maxmemory", "1")
+		_, err := groups.OpenQuorum(f.NewProcess()).TryLock(t.Context(), 5*time.Second, 0)
+		groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		if got := f.RequestCount(); got > 300 {
 			t.Errorf("got %d requests, want at most 300", got)
 		}
 	})

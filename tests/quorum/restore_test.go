@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 const restoreLease = 3 * time.Second
@@ -60,12 +61,12 @@ func TestRenewedAndExtendedQuorumHoldsSurviveLosingEachServerInTurn(t *testing.T
 		fixed := holdfast.WithLease(restoreLease)
 		for kind, opt := range map[string]holdfast.AcquireOption{"limited": holdfast.WithMaxHold(time.Hour), "extended": fixed} {
 			nested := f.quorumOf(kind + " nested")
-			outer := mustLock(t, nested, fixed) // only the inner hold prolongs it
+			outer := groups.MustLock(t, nested, fixed) // only the inner hold prolongs it
 			holds[kind+" outer"] = outer
 			for place, h := range map[string]holdfast.Hold{
-				" alone": mustLock(t, f.quorumOf(kind), opt),
-				" multi": mustLock(t, f.clients[0].MultiLock(f.quorumOf(kind+" a"), f.quorumOf(kind+" b")), opt),
-				" inner": mustLockWith(t, outer.Context(t.Context()), nested, opt),
+				" alone": groups.MustLock(t, f.quorumOf(kind), opt),
+				" multi": groups.MustLock(t, f.clients[0].MultiLock(f.quorumOf(kind+" a"), f.quorumOf(kind+" b")), opt),
+				" inner": groups.MustLockWith(t, outer.Context(t.Context()), nested, opt),
 			} {
 				if holds[kind+place] = h; kind == "extended" {
 					extended = append(extended, h)
@@ -82,7 +83,7 @@ func TestRenewedAndExtendedQuorumHoldsSurviveLosingEachServerInTurn(t *testing.T
 				t.Errorf("%s: got %v, want nil", name, err)
 			}
 		}
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -90,32 +91,32 @@ func TestRenewedAndExtendedQuorumHoldsSurviveLosingEachServerInTurn(t *testing.T
 func TestRestoredMembersEndWithTheirHold(t *testing.T) {
 	withRestoreFixture(t, func(t *testing.T, f *quorumFixture) {
 		const limit = 15 * time.Second
-		limited := mustLock(t, f.quorumOf("limited"), holdfast.WithMaxHold(limit-restoreLease))
-		beyond := mustLock(t, f.quorumOf("beyond"), holdfast.WithMaxHold(time.Second))
-		fixed := mustLock(t, f.quorumOf("fixed"), holdfast.WithLease(restoreLease))
-		outer := mustLock(t, f.lock, holdfast.WithMaxHold(limit-restoreLease))
-		inner := mustLockWith(t, outer.Context(t.Context()), f.clients[0].MultiLock(f.lock), holdfast.WithLease(time.Hour))
-		wantErr(t, "Extend", inner.Extend(t.Context(), time.Second), nil)
-		wantErr(t, "Extend", beyond.Extend(t.Context(), limit), nil)
-		wantErr(t, "Extend", fixed.Extend(t.Context(), limit), nil)
+		limited := groups.MustLock(t, f.quorumOf("limited"), holdfast.WithMaxHold(limit-restoreLease))
+		beyond := groups.MustLock(t, f.quorumOf("beyond"), holdfast.WithMaxHold(time.Second))
+		fixed := groups.MustLock(t, f.quorumOf("fixed"), holdfast.WithLease(restoreLease))
+		outer := groups.MustLock(t, f.lock, holdfast.WithMaxHold(limit-restoreLease))
+		inner := groups.MustLockWith(t, outer.Context(t.Context()), f.clients[0].MultiLock(f.lock), holdfast.WithLease(time.Hour))
+		groups.WantErr(t, "Extend", inner.Extend(t.Context(), time.Second), nil)
+		groups.WantErr(t, "Extend", beyond.Extend(t.Context(), limit), nil)
+		groups.WantErr(t, "Extend", fixed.Extend(t.Context(), limit), nil)
 		end := time.Now().Add(limit)
 		f.flushInTurn(func() {})
 		for _, s := range f.servers {
-			if n := countKeys(t, s, "limited", "beyond", "fixed", "orders"); n != 4 {
+			if n := groups.CountKeys(t, s, "limited", "beyond", "fixed", "orders"); n != 4 {
 				t.Errorf("got %d restored keys, want 4", n)
 			}
 		}
-		wantErr(t, "within the maximum hold time", limited.Err(), nil)
+		groups.WantErr(t, "within the maximum hold time", limited.Err(), nil)
 		time.Sleep(time.Until(end) - 200*time.Millisecond)
 		for _, h := range []holdfast.Hold{beyond, fixed, inner} {
-			wantErr(t, h.Name()+" before its limit", h.Err(), nil)
+			groups.WantErr(t, h.Name()+" before its limit", h.Err(), nil)
 		}
 		time.Sleep(time.Until(end) + 20*time.Millisecond)
 		for _, h := range []holdfast.Hold{limited, beyond, fixed, outer, inner} {
-			wantErr(t, h.Name()+" after its limit", h.Err(), holdfast.ErrLost)
+			groups.WantErr(t, h.Name()+" after its limit", h.Err(), holdfast.ErrLost)
 		}
 		for _, s := range f.servers {
-			if n := countKeys(t, s, "limited", "beyond", "fixed"); n != 0 {
+			if n := groups.CountKeys(t, s, "limited", "beyond", "fixed"); n != 0 {
 				t.Errorf("got %d keys after the limit, want none", n)
 			}
 		}
@@ -126,16 +127,16 @@ func TestRestoredMembersEndWithTheirHold(t *testing.T) {
 // as by Redisson's forceUnlock. No renewal would reveal that.
 func TestAnExtendedHoldRestoresNothingAfterAForcedUnlock(t *testing.T) {
 	withRestoreFixture(t, func(t *testing.T, f *quorumFixture) {
-		mustLock(t, f.direct[0], holdfast.WithLease(time.Second))
-		h := mustLock(t, f.lock, holdfast.WithLease(restoreLease))
-		wantErr(t, "Extend", h.Extend(t.Context(), restoreLease), nil)
+		groups.MustLock(t, f.direct[0], holdfast.WithLease(time.Second))
+		h := groups.MustLock(t, f.lock, holdfast.WithLease(restoreLease))
+		groups.WantErr(t, "Extend", h.Extend(t.Context(), restoreLease), nil)
 		// The clients have verified the new hold by now, so only its keeper can notice.
 		time.Sleep(restoreLease/3 + 10*time.Millisecond)
 		for _, s := range f.servers {
 			s.Do(t.Context(), "DEL", "orders")
 		}
 		time.Sleep(restoreLease / 6)
-		wantErr(t, "the hold", h.Err(), holdfast.ErrLost)
+		groups.WantErr(t, "the hold", h.Err(), holdfast.ErrLost)
 		if n := f.lockedServers(); n != 0 {
 			t.Errorf("got %d keys, want none", n)
 		}
@@ -144,13 +145,13 @@ func TestAnExtendedHoldRestoresNothingAfterAForcedUnlock(t *testing.T) {
 
 func TestAFixedLeaseThatIsNeverExtendedRestoresNothing(t *testing.T) {
 	withRestoreFixture(t, func(t *testing.T, f *quorumFixture) {
-		mustLock(t, f.direct[2], holdfast.WithLease(time.Second))
-		h := mustLock(t, f.multiWithPlain(), holdfast.WithLease(time.Minute))
+		groups.MustLock(t, f.direct[2], holdfast.WithLease(time.Second))
+		h := groups.MustLock(t, f.multiWithPlain(), holdfast.WithLease(time.Minute))
 		time.Sleep(restoreLease)
 		if n := f.lockedServers(); n != 2 {
 			t.Errorf("got %d keys, want 2", n)
 		}
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 	})
 }
 
@@ -158,11 +159,11 @@ func TestASlowMemberIsExtendedAfterTheCallerHasCanceled(t *testing.T) {
 	withRestoreFixture(t, func(t *testing.T, f *quorumFixture) {
 		h := f.lockAllMembers(holdfast.WithLease(restoreLease))
 		f.injectFault(2, "orders", faultproxy.DelayReply(30*time.Millisecond))
-		wantErr(t, "Extend", extendAndCancel(h, time.Minute), nil)
+		groups.WantErr(t, "Extend", extendAndCancel(h, time.Minute), nil)
 		time.Sleep(restoreLease)
 		f.servers[0].Do(t.Context(), "FLUSHALL")
-		wantErr(t, "Extend without a fast member", h.Extend(t.Context(), time.Minute), nil)
-		mustUnlock(t, h)
+		groups.WantErr(t, "Extend without a fast member", h.Extend(t.Context(), time.Minute), nil)
+		groups.MustUnlock(t, h)
 	})
 }
 
@@ -170,11 +171,11 @@ func TestASlowMemberIsExtendedAfterTheCallerHasCanceled(t *testing.T) {
 func TestADelayedRestoreIsTrustedNoLongerThanPlanned(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		member := group.Unwrap(newClient(t, redistest.Start(t).Addr()).RLock("orders"))
+		member := group.Unwrap(groups.NewClient(t, redistest.Start(t).Addr()).RLock("orders"))
 		for _, window := range []time.Duration{20 * time.Millisecond, 500 * time.Millisecond, time.Hour} {
 			end := time.Now().Add(window)
 			claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{Lease: holding.LeaseTrustedUntil(end)}, member)
-			wantErr(t, "NewClaims", err, nil)
+			groups.WantErr(t, "NewClaims", err, nil)
 			c := claims[0]
 			defer c.End()
 			c.Backdate()
@@ -185,7 +186,7 @@ func TestADelayedRestoreIsTrustedNoLongerThanPlanned(t *testing.T) {
 			if early := end.Sub(c.Hold().TrustedUntil()); early < 0 || early > time.Millisecond {
 				t.Errorf("got a window that is %v shorter than %v, want 0 to 1ms", early, window)
 			}
-			mustUnlock(t, c.Hold())
+			groups.MustUnlock(t, c.Hold())
 		}
 	})
 }
@@ -197,14 +198,14 @@ func TestRestoredMembersDoNotApplyAnExtendThatFailed(t *testing.T) {
 		h := f.lockAllMembers(holdfast.WithMaxHold(12 * time.Second))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		wantErr(t, "Extend", h.Extend(ctx, time.Hour), context.Canceled)
+		groups.WantErr(t, "Extend", h.Extend(ctx, time.Hour), context.Canceled)
 		for _, s := range f.servers[:2] {
 			s.Do(t.Context(), "FLUSHALL")
 			time.Sleep(4 * time.Second)
 		}
-		wantErr(t, "before the limit", h.Err(), nil)
+		groups.WantErr(t, "before the limit", h.Err(), nil)
 		time.Sleep(4*time.Second + 2*restoreLease)
-		wantErr(t, "after the limit", h.Err(), holdfast.ErrLost)
+		groups.WantErr(t, "after the limit", h.Err(), holdfast.ErrLost)
 		if got := f.lockedServers(); got > 0 {
 			t.Errorf("got %d locked servers, want 0", got)
 		}

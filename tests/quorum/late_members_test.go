@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // delayAcquireReplies lets the members execute their acquires, but withholds the replies
@@ -37,7 +38,7 @@ func (f *quorumFixture) awaitAcquireIntercepted(i int) {
 func (f *quorumFixture) lockMemberAsync(i int, h holdfast.Hold) <-chan holdfast.Hold {
 	got := make(chan holdfast.Hold, 1)
 	go func() {
-		inner, err := f.members[i].Lock(h.Context(testContext(f.T)))
+		inner, err := f.members[i].Lock(h.Context(groups.TestContext(f.T)))
 		if err != nil {
 			f.Error(err)
 		}
@@ -55,8 +56,8 @@ func (f *quorumFixture) wantCountAndUnlock(h, inner holdfast.Hold, count int) {
 	if inner.Count() != count {
 		f.Errorf("Count: got %d, want %d", inner.Count(), count)
 	}
-	mustUnlock(f.T, inner)
-	mustUnlock(f.T, h)
+	groups.MustUnlock(f.T, inner)
+	groups.MustUnlock(f.T, h)
 	f.awaitFree(5 * time.Second)
 }
 
@@ -68,10 +69,10 @@ func TestMembersThatReplyLateJoinTheHold(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5)
 		open := f.delayAcquireReplies(1, 3)
-		ctx, cancel := context.WithCancel(testContext(t))
-		h := mustLockWith(t, ctx, f.lock)
+		ctx, cancel := context.WithCancel(groups.TestContext(t))
+		h := groups.MustLockWith(t, ctx, f.lock)
 		cancel()
-		work := h.Context(testContext(t)) // created while their replies are outstanding
+		work := h.Context(groups.TestContext(t)) // created while their replies are outstanding
 		open()
 		for _, i := range []int{1, 3} {
 			redistest.Eventually(t, 5*time.Second, "the context reenters a late member", func() bool {
@@ -80,15 +81,15 @@ func TestMembersThatReplyLateJoinTheHold(t *testing.T) {
 			})
 		}
 		for _, i := range []int{0, 2} {
-			if _, err := f.direct[i].ForceUnlock(testContext(t)); err != nil {
+			if _, err := f.direct[i].ForceUnlock(groups.TestContext(t)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := h.Extend(testContext(t), time.Minute); err != nil {
+		if err := h.Extend(groups.TestContext(t), time.Minute); err != nil {
 			t.Errorf("Extend with three of five, two of which came late: %v", err)
 		}
-		wantErr(t, "the hold", h.Err(), nil)
-		mustUnlock(t, h)
+		groups.WantErr(t, "the hold", h.Err(), nil)
+		groups.MustUnlock(t, h)
 		f.awaitFree(5 * time.Second)
 	})
 }
@@ -101,7 +102,7 @@ func TestReenteringAPendingMemberWaitsForItsReply(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		open := f.delayAcquireReplies(1)
-		h := mustLock(t, f.lock)
+		h := groups.MustLock(t, f.lock)
 		got := f.lockMemberAsync(1, h)
 		select {
 		case inner := <-got:
@@ -120,14 +121,14 @@ func TestAPendingMemberThatIsBusyIsAcquiredNormally(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.direct[1])
+		other := groups.MustLock(t, f.direct[1])
 		open := f.delayAcquireReplies(1)
-		h := mustLock(t, f.lock)
+		h := groups.MustLock(t, f.lock)
 		// Otherwise the acquire might arrive after the other owner's release.
 		f.awaitAcquireIntercepted(1)
 		got := f.lockMemberAsync(1, h)
 		open()
-		mustUnlock(t, other)
+		groups.MustUnlock(t, other)
 		inner := <-got
 		f.wantCountAndUnlock(h, inner, 1)
 	})
@@ -140,9 +141,9 @@ func TestMembersThatReplyAfterUnlockAreReleased(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5)
 		open := f.delayAcquireReplies(1, 3)
-		h := mustLock(t, f.lock)
-		mustUnlock(t, h)
-		if n := countKeys(t, f.servers[0], "orders") + countKeys(t, f.servers[2], "orders") + countKeys(t, f.servers[4], "orders"); n != 0 {
+		h := groups.MustLock(t, f.lock)
+		groups.MustUnlock(t, h)
+		if n := groups.CountKeys(t, f.servers[0], "orders") + groups.CountKeys(t, f.servers[2], "orders") + groups.CountKeys(t, f.servers[4], "orders"); n != 0 {
 			t.Errorf("after Unlock: got %d keys on the majority, want none", n)
 		}
 		open()
@@ -158,14 +159,14 @@ func TestAMemberThatIsAcquiredAfterUnlockIsReleased(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		acquire, release := make(chan struct{}), make(chan struct{})
 		f.injectFault(0, "rlock.acquire", faultproxy.GateRequest(acquire))
-		mustUnlock(t, mustLock(t, f.lock))
+		groups.MustUnlock(t, groups.MustLock(t, f.lock))
 		f.awaitAcquireIntercepted(0)
 		f.awaitFree(100 * time.Millisecond)
 
 		f.injectFault(0, "rlock.release", faultproxy.GateRequest(release))
 		close(acquire)
 		redistest.Eventually(t, 100*time.Millisecond, "the late acquire locks its member", func() bool {
-			return countKeys(t, f.servers[0], "orders") == 1
+			return groups.CountKeys(t, f.servers[0], "orders") == 1
 		})
 		close(release)
 		f.awaitFree(100 * time.Millisecond)
@@ -179,7 +180,7 @@ func TestClosingAPendingMembersClientKeepsTheHold(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5)
 		open := f.delayAcquireReplies(3)
-		h := mustLock(t, f.lock)
+		h := groups.MustLock(t, f.lock)
 		closed := make(chan error, 1)
 		go func() { closed <- f.clients[3].Close() }()
 		select {
@@ -190,12 +191,12 @@ func TestClosingAPendingMembersClientKeepsTheHold(t *testing.T) {
 		case <-time.After(10 * time.Second):
 			t.Fatal("Close has not returned after 10s")
 		}
-		wantErr(t, "the hold", h.Err(), nil)
+		groups.WantErr(t, "the hold", h.Err(), nil)
 		open()
-		if _, err := f.lock.TryLock(testContext(t), 0, 0); !errors.Is(err, holdfast.ErrClosed) {
+		if _, err := f.lock.TryLock(groups.TestContext(t), 0, 0); !errors.Is(err, holdfast.ErrClosed) {
 			t.Errorf("with a closed member: got %v, want ErrClosed", err)
 		}
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 	})
 }
 
@@ -207,20 +208,20 @@ func TestReentryFailsIfTheHoldWasLostBeforeLateMembersJoined(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5)
 		open := f.delayAcquireReplies(1, 3)
-		h := mustLock(t, f.lock)
-		ctx := context.WithoutCancel(h.Context(testContext(t)))
-		if _, err := f.direct[0].ForceUnlock(testContext(t)); err != nil {
+		h := groups.MustLock(t, f.lock)
+		ctx := context.WithoutCancel(h.Context(groups.TestContext(t)))
+		if _, err := f.direct[0].ForceUnlock(groups.TestContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		wantErr(t, "Extend", h.Extend(testContext(t), time.Minute), holdfast.ErrLost)
+		groups.WantErr(t, "Extend", h.Extend(groups.TestContext(t), time.Minute), holdfast.ErrLost)
 		open()
 		f.awaitFree(5 * time.Second)
 		_, err := f.lock.TryLock(ctx, 0, 0)
-		wantErr(t, "reentry", err, holdfast.ErrLost)
+		groups.WantErr(t, "reentry", err, holdfast.ErrLost)
 		_, err = f.multiWithPlain().TryLock(ctx, 0, 0)
-		wantErr(t, "reentry through a multi lock", err, holdfast.ErrLost)
-		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
-		mustUnlock(t, mustLock(t, f.lock))
+		groups.WantErr(t, "reentry through a multi lock", err, holdfast.ErrLost)
+		groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
+		groups.MustUnlock(t, groups.MustLock(t, f.lock))
 	})
 }
 
@@ -232,18 +233,18 @@ func TestExtendAppliesToMembersThatJoinLater(t *testing.T) {
 		f := newQuorumFixture(t, 5)
 		const lease = 10 * time.Second
 		open := f.delayAcquireReplies(1, 3)
-		h := mustLock(t, f.lock, holdfast.WithLease(lease))
-		if err := h.Extend(testContext(t), time.Minute); err != nil {
+		h := groups.MustLock(t, f.lock, holdfast.WithLease(lease))
+		if err := h.Extend(groups.TestContext(t), time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		open()
 		for i, s := range f.servers {
 			redistest.Eventually(t, 5*time.Second, fmt.Sprintf("member %d has the longer lease", i), func() bool {
-				ms, _ := s.Do(testContext(t), "PTTL", "orders").Int64()
+				ms, _ := s.Do(groups.TestContext(t), "PTTL", "orders").Int64()
 				return time.Duration(ms)*time.Millisecond > lease
 			})
 		}
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 		f.awaitFree(5 * time.Second)
 	})
 }
@@ -253,14 +254,14 @@ func TestReentryKeepsTheOwnerIfTheFirstMemberRepliedLate(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		open := f.delayAcquireReplies(0)
-		h := mustLock(t, f.lock)
+		h := groups.MustLock(t, f.lock)
 		open()
-		again := mustLockWith(t, h.Context(testContext(t)), f.lock)
+		again := groups.MustLockWith(t, h.Context(groups.TestContext(t)), f.lock)
 		if again.Owner() != h.Owner() || again.Count() != 2 {
 			t.Errorf("got owner %s, %d holds, want %s, 2", again.Owner(), again.Count(), h.Owner())
 		}
-		mustUnlock(t, again)
-		mustUnlock(t, h)
+		groups.MustUnlock(t, again)
+		groups.MustUnlock(t, h)
 		f.awaitFree(5 * time.Second)
 	})
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // RemainingTTL reports the lease. When it runs out, the hold ends with ErrLost, and all
@@ -18,15 +19,15 @@ func TestAFixedLeaseAppliesToQuorumAndPlainMembers(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		const lease = 2 * time.Second
-		h, err := f.multiWithPlain().TryLock(testContext(t), time.Second, lease)
-		wantErr(t, "TryLock", err, nil)
-		left, err := f.multiWithPlain().RemainingTTL(testContext(t))
+		h, err := f.multiWithPlain().TryLock(groups.TestContext(t), time.Second, lease)
+		groups.WantErr(t, "TryLock", err, nil)
+		left, err := f.multiWithPlain().RemainingTTL(groups.TestContext(t))
 		if err != nil || left < lease/2 || left > lease {
 			t.Errorf("RemainingTTL: got %v, %v, want about %v", left, err, lease)
 		}
 		redistest.Await(t, 2*lease, "the hold ends", h.Done())
-		wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-		redistest.Eventually(t, lease, "all keys are removed", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+		groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+		redistest.Eventually(t, lease, "all keys are removed", func() bool { return f.lockedServers() == 0 && groups.CountKeys(t, f.servers[0], "plain") == 0 })
 	})
 }
 
@@ -42,23 +43,23 @@ func TestAnUnansweredLeaseRestartFailsTryLockEarly(t *testing.T) {
 		for _, wait := range []time.Duration{0, time.Second} {
 			got := make(chan error, 1)
 			go func() {
-				_, err := f.multiWithPlain().TryLock(testContext(t), wait, 20*time.Second)
+				_, err := f.multiWithPlain().TryLock(groups.TestContext(t), wait, 20*time.Second)
 				got <- err
 			}()
 			select {
 			case err := <-got:
-				wantErrText(t, "TryLock", err, "did not answer in time")
+				groups.WantErrText(t, "TryLock", err, "did not answer in time")
 			case <-time.After(8 * time.Second):
 				t.Fatal("TryLock has not returned after 8s, want it to fail before the lease expires")
 			}
-			redistest.Eventually(t, 5*time.Second, "all members are rolled back", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+			redistest.Eventually(t, 5*time.Second, "all members are rolled back", func() bool { return f.lockedServers() == 0 && groups.CountKeys(t, f.servers[0], "plain") == 0 })
 		}
 		close(gate)
 		f.injectFault(0, "rlock.renew", faultproxy.Pass)
-		h, err := f.multiWithPlain().TryLock(testContext(t), 5*time.Second, 20*time.Second)
-		wantErr(t, "TryLock when all servers reply", err, nil)
-		mustUnlock(t, h)
-		awaitEmpty(t, f.servers...)
+		h, err := f.multiWithPlain().TryLock(groups.TestContext(t), 5*time.Second, 20*time.Second)
+		groups.WantErr(t, "TryLock when all servers reply", err, nil)
+		groups.MustUnlock(t, h)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -79,10 +80,10 @@ func TestLockRetriesAnUnansweredLeaseRestart(t *testing.T) {
 				}
 				close(gate)
 			})
-			h, err := l.Lock(testContext(t), holdfast.WithLease(20*time.Second))
-			wantErr(t, "Lock of "+l.Name(), err, nil)
+			h, err := l.Lock(groups.TestContext(t), holdfast.WithLease(20*time.Second))
+			groups.WantErr(t, "Lock of "+l.Name(), err, nil)
 			if h != nil {
-				mustUnlock(t, h)
+				groups.MustUnlock(t, h)
 			}
 		}
 	})
@@ -94,18 +95,18 @@ func TestAWaitThatEndsDuringALeaseRestartReportsEarlierContention(t *testing.T) 
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, newClient(t, f.servers[0].Addr()).RLock("plain"))
+		other := groups.MustLock(t, groups.NewClient(t, f.servers[0].Addr()).RLock("plain"))
 		gate := make(chan struct{})
 		f.injectFault(0, "rlock.renew", faultproxy.GateRequest(gate))
 		got := make(chan error, 1)
 		go func() {
-			_, err := f.multiWithPlain().TryLock(testContext(t), 1500*time.Millisecond, 20*time.Second)
+			_, err := f.multiWithPlain().TryLock(groups.TestContext(t), 1500*time.Millisecond, 20*time.Second)
 			got <- err
 		}()
 		redistest.Eventually(t, time.Second, "the waiter subscribes for the plain lock", func() bool { return f.hasSubscriber(0) })
 		time.Sleep(time.Second) // leaves less than the reply timeout
-		mustUnlock(t, other)
-		wantErr(t, "TryLock", <-got, holdfast.ErrNotAcquired)
+		groups.MustUnlock(t, other)
+		groups.WantErr(t, "TryLock", <-got, holdfast.ErrNotAcquired)
 		close(gate)
 	})
 }
@@ -131,8 +132,8 @@ func TestAnErrorReplyToALeaseRestartIsReturned(t *testing.T) {
 			// "plain" and a quorum member are both renewed on this server, in either order.
 			return faultproxy.GateRequest(demoted)
 		})
-		_, err := f.multiWithPlain().TryLock(testContext(t), 0, 20*time.Second)
-		wantErrText(t, "TryLock", err, `"plain"`, "READONLY")
+		_, err := f.multiWithPlain().TryLock(groups.TestContext(t), 0, 20*time.Second)
+		groups.WantErrText(t, "TryLock", err, `"plain"`, "READONLY")
 		f.servers[0].Do(context.Background(), "REPLICAOF", "NO", "ONE")
 	})
 }

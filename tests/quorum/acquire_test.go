@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A second owner is excluded, and is woken by the release. The lock works with three of
@@ -19,7 +20,7 @@ func TestAQuorumLockExcludesAndWakesAndNeedsAMajority(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		servers, newLock := startQuorumServers(t, 5)
-		ctx := testContext(t)
+		ctx := groups.TestContext(t)
 		a, b := newLock(), newLock()
 		h, err := a.Lock(ctx)
 		if err != nil {
@@ -57,7 +58,7 @@ func TestAQuorumLockExcludesAndWakesAndNeedsAMajority(t *testing.T) {
 		if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
 			t.Errorf("with 2 of 5: got %v, want an error other than ErrNotAcquired", err)
 		}
-		wantErrText(t, "with 2 of 5", err, "majority")
+		groups.WantErrText(t, "with 2 of 5", err, "majority")
 	})
 }
 
@@ -67,7 +68,7 @@ func TestConcurrentQuorumHoldersNeverOverlap(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		_, newLock := startQuorumServers(t, 3)
-		ctx := testContext(t)
+		ctx := groups.TestContext(t)
 		var inside, overlaps, turns atomic.Int32
 		var wg sync.WaitGroup
 		for range 4 {
@@ -110,30 +111,30 @@ func TestAQuorumLockNeedsAMajorityOfFreeMembers(t *testing.T) {
 		for _, taken := range [][]int{{0, 1, 2}, {0, 2, 4}, {1, 2, 3, 4}} { // by other owners
 			var others []holdfast.Hold
 			for _, i := range taken {
-				others = append(others, mustLock(t, f.direct[i]))
+				others = append(others, groups.MustLock(t, f.direct[i]))
 			}
 			for range 3 {
-				_, err := f.lock.TryLock(testContext(t), 0, 0)
-				wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+				_, err := f.lock.TryLock(groups.TestContext(t), 0, 0)
+				groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
 			}
-			if locked, err := f.lock.IsLocked(testContext(t)); !locked || err != nil {
+			if locked, err := f.lock.IsLocked(groups.TestContext(t)); !locked || err != nil {
 				t.Errorf("IsLocked: got %v %v, want true", locked, err)
 			}
 			redistest.Eventually(t, 2*time.Second, "the acquired members are rolled back", func() bool { return f.lockedServers() == len(taken) })
 			for _, h := range others {
-				mustUnlock(t, h)
+				groups.MustUnlock(t, h)
 			}
 		}
-		others := []holdfast.Hold{mustLock(t, f.direct[1]), mustLock(t, f.direct[3])}
-		h := mustLock(t, f.lock)
-		if locked, err := f.lock.IsHeld(h.Context(testContext(t))); !locked || err != nil {
+		others := []holdfast.Hold{groups.MustLock(t, f.direct[1]), groups.MustLock(t, f.direct[3])}
+		h := groups.MustLock(t, f.lock)
+		if locked, err := f.lock.IsHeld(h.Context(groups.TestContext(t))); !locked || err != nil {
 			t.Errorf("IsHeld of three of five: got %v %v, want true", locked, err)
 		}
-		mustUnlock(t, h)
+		groups.MustUnlock(t, h)
 		for _, other := range others {
-			mustUnlock(t, other)
+			groups.MustUnlock(t, other)
 		}
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -144,12 +145,12 @@ func TestALeaseWithinTheDriftAllowanceIsNeverGranted(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		for range 300 {
-			h, err := f.lock.TryLock(testContext(t), 0, 2*time.Millisecond)
+			h, err := f.lock.TryLock(groups.TestContext(t), 0, 2*time.Millisecond)
 			if err == nil {
 				t.Fatalf("got a hold (Err: %v) with a lease of 2ms, want an error", h.Err())
 			}
 		}
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -161,13 +162,13 @@ func TestEachQuorumRoundUsesANewOwner(t *testing.T) {
 		servers, quorumLock := startQuorumServers(t, 3)
 		l := quorumLock()
 		// Load the scripts on the third server.
-		if _, err := l.IsLocked(testContext(t)); err != nil {
+		if _, err := l.IsLocked(groups.TestContext(t)); err != nil {
 			t.Fatal(err)
 		}
 		servers[0].Kill()
 		servers[1].Kill()
 		monitor := servers[2].Monitor(t)
-		ctx, cancel := context.WithCancel(testContext(t))
+		ctx, cancel := context.WithCancel(groups.TestContext(t))
 		result := make(chan error, 1)
 		go func() {
 			_, err := l.Lock(ctx)
@@ -185,7 +186,7 @@ func TestEachQuorumRoundUsesANewOwner(t *testing.T) {
 		}
 		redistest.Eventually(t, 10*time.Second, "the call has run several rounds", func() bool { return len(acquiresByOwner()) >= 3 })
 		cancel()
-		wantErr(t, "Lock", <-result, context.Canceled)
+		groups.WantErr(t, "Lock", <-result, context.Canceled)
 		for owner, n := range acquiresByOwner() {
 			if n > 1 {
 				t.Errorf("owner %s: got %d acquires, want 1", owner, n)

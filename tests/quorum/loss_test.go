@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // Three of five servers fail. The hold ends when their leases can no longer be trusted:
@@ -21,7 +22,7 @@ func TestAQuorumHoldEndsWithTheTrustWindowOfItsMajority(t *testing.T) {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			f := newQuorumFixture(t, 5, holdfast.WithWatchdogTimeout(lease))
 			start := time.Now()
-			h := mustLock(t, f.lock)
+			h := groups.MustLock(t, f.lock)
 			for _, i := range []int{0, 2, 4} {
 				fail(f, i)
 			}
@@ -33,10 +34,10 @@ func TestAQuorumHoldEndsWithTheTrustWindowOfItsMajority(t *testing.T) {
 			if took < lease/2 {
 				t.Errorf("got the loss after %v, want it near the end of the lease of %v", took, lease)
 			}
-			wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-			wantErrText(t, "Err", h.Err(), `member "orders" on 127.0.0.1:`)
-			wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
-			_, err := f.lock.TryLock(testContext(t), 0, 0)
+			groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+			groups.WantErrText(t, "Err", h.Err(), `member "orders" on 127.0.0.1:`)
+			groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
+			_, err := f.lock.TryLock(groups.TestContext(t), 0, 0)
 			f.wantNoMajority(err)
 			f.awaitFree(3 * lease)
 		})
@@ -51,12 +52,12 @@ func TestAQuorumHoldIsLostIfAMajorityLosesItsKeys(t *testing.T) {
 		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
 		h := f.lockAllMembers()
 		for _, s := range f.servers[:2] {
-			s.Do(testContext(t), "DEL", "orders")
+			s.Do(groups.TestContext(t), "DEL", "orders")
 		}
 		redistest.Await(t, 5*time.Second, "the hold ends", h.Done())
-		wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
-		awaitEmpty(t, f.servers...)
+		groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+		groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -68,11 +69,11 @@ func TestReentryDetectsALostMajority(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		h := f.lockAllMembers()
 		for _, s := range f.servers[:2] {
-			s.Do(testContext(t), "DEL", "orders")
+			s.Do(groups.TestContext(t), "DEL", "orders")
 		}
-		_, err := f.lock.Lock(h.Context(testContext(t)))
-		wantErr(t, "the reentry", err, holdfast.ErrLost)
-		wantErr(t, "the outer hold", h.Err(), holdfast.ErrLost)
-		awaitEmpty(t, f.servers...)
+		_, err := f.lock.Lock(h.Context(groups.TestContext(t)))
+		groups.WantErr(t, "the reentry", err, holdfast.ErrLost)
+		groups.WantErr(t, "the outer hold", h.Err(), holdfast.ErrLost)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // wantPromptUnlock checks that an Unlock succeeds well before its timeout of 3 s.
@@ -15,7 +16,7 @@ func wantPromptUnlock(t *testing.T, unlocked <-chan error) {
 	t.Helper()
 	select {
 	case err := <-unlocked:
-		wantErr(t, "Unlock", err, nil)
+		groups.WantErr(t, "Unlock", err, nil)
 	case <-time.After(2 * time.Second):
 		t.Error("Unlock has not returned after 2s, want it not to wait for the hung member")
 	}
@@ -33,12 +34,12 @@ func TestQuorumUnlockSendsOneReleasePerMember(t *testing.T) {
 		}
 		const pairs = 20
 		for range pairs {
-			mustUnlock(t, mustLock(t, f.lock))
+			groups.MustUnlock(t, groups.MustLock(t, f.lock))
 		}
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 		calls := 0
 		for _, monitor := range monitors {
-			calls += countScriptCalls(monitor())
+			calls += groups.CountScriptCalls(monitor())
 		}
 		// The limit allows for a few duplicates.
 		if most := pairs*2*len(f.servers) + pairs/2; calls > most {
@@ -53,13 +54,13 @@ func TestUnlockSucceedsIfOneServerOfABareMajorityDies(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		other := mustLock(t, f.direct[0])
-		h := mustLock(t, f.lock)
-		mustUnlock(t, other)
+		other := groups.MustLock(t, f.direct[0])
+		h := groups.MustLock(t, f.lock)
+		groups.MustUnlock(t, other)
 		f.servers[2].Kill()
-		mustUnlock(t, h)
-		wantErr(t, "a second Unlock", h.Unlock(testContext(t)), nil)
-		awaitEmpty(t, f.servers[:2]...)
+		groups.MustUnlock(t, h)
+		groups.WantErr(t, "a second Unlock", h.Unlock(groups.TestContext(t)), nil)
+		groups.AwaitEmpty(t, f.servers[:2]...)
 	})
 }
 
@@ -69,17 +70,17 @@ func TestUnlockDoesNotWaitForAHungServerOfABareMajority(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 5)
-		others := []holdfast.Hold{mustLock(t, f.direct[0]), mustLock(t, f.direct[1])}
+		others := []holdfast.Hold{groups.MustLock(t, f.direct[0]), groups.MustLock(t, f.direct[1])}
 		f.useLongReadTimeout(4)
-		h := mustLock(t, f.lock)
+		h := groups.MustLock(t, f.lock)
 		time.Sleep(10 * time.Millisecond) // Lock can return before the two refusals are read
 		gate := make(chan struct{})
 		f.injectFault(4, "rlock.release", faultproxy.Gate(gate))
-		unlocked := unlockAsync(h)
+		unlocked := groups.UnlockAsync(h)
 		wantPromptUnlock(t, unlocked)
 		close(gate)
 		for _, other := range others {
-			mustUnlock(t, other)
+			groups.MustUnlock(t, other)
 		}
 		f.awaitFree(5 * time.Second)
 	})
@@ -92,13 +93,13 @@ func TestUnlockReturnsErrLostIfABareMajorityLostAMember(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		for range 3 {
 			f := newQuorumFixture(t, 3)
-			other := mustLock(t, f.direct[0])
-			h := mustLock(t, f.lock)
-			f.servers[2].Do(testContext(t), "FLUSHALL")
-			wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
-			wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-			mustUnlock(t, other)
-			awaitEmpty(t, f.servers...)
+			other := groups.MustLock(t, f.direct[0])
+			h := groups.MustLock(t, f.lock)
+			f.servers[2].Do(groups.TestContext(t), "FLUSHALL")
+			groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
+			groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+			groups.MustUnlock(t, other)
+			groups.AwaitEmpty(t, f.servers...)
 		}
 	})
 }
@@ -111,18 +112,18 @@ func TestAReenteredMemberCountsTowardsUnlocksMajority(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		f.useLongReadTimeout(2)
 		h := f.lockAllMembers()
-		inner := mustLockWith(t, h.Context(testContext(t)), f.members[0])
+		inner := groups.MustLockWith(t, h.Context(groups.TestContext(t)), f.members[0])
 		gate, second := make(chan struct{}), make(chan struct{})
 		f.injectFault(1, "rlock.release", faultproxy.Gate(second))
 		f.injectFault(2, "rlock.release", faultproxy.Gate(gate))
-		unlocked := unlockAsync(h)
+		unlocked := groups.UnlockAsync(h)
 		redistest.Eventually(t, 5*time.Second, "the first member's count is decremented", func() bool {
-			return inner.Count() == 2 && f.servers[0].Do(testContext(t), "HGET", "orders", inner.Owner()).Val() == "1"
+			return inner.Count() == 2 && f.servers[0].Do(groups.TestContext(t), "HGET", "orders", inner.Owner()).Val() == "1"
 		})
 		time.AfterFunc(50*time.Millisecond, func() { close(second) })
 		wantPromptUnlock(t, unlocked)
 		close(gate)
-		mustUnlock(t, inner)
+		groups.MustUnlock(t, inner)
 		f.awaitFree(5 * time.Second)
 	})
 }
@@ -135,17 +136,17 @@ func TestUnlockWithOneLostAndOneUnresponsiveMemberIsNotErrLost(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		h := f.lockAllMembers()
-		f.servers[0].Do(testContext(t), "FLUSHALL")
+		f.servers[0].Do(groups.TestContext(t), "FLUSHALL")
 		f.blackHole(true, 1)
-		err := h.Unlock(testContext(t))
+		err := h.Unlock(groups.TestContext(t))
 		if err == nil || errors.Is(err, holdfast.ErrLost) {
 			t.Errorf("Unlock: got %v, want an error that is not ErrLost", err)
 		}
 		// The message still mentions the lost member.
-		wantErrText(t, "Unlock", err, holdfast.ErrLost.Error())
-		wantErr(t, "Err", h.Err(), holdfast.ErrUnlocked)
+		groups.WantErrText(t, "Unlock", err, holdfast.ErrLost.Error())
+		groups.WantErr(t, "Err", h.Err(), holdfast.ErrUnlocked)
 		f.blackHole(false, 1)
-		awaitEmpty(t, f.servers...)
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }
 
@@ -157,10 +158,28 @@ func TestUnlockDetectsALostMajority(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		h := f.lockAllMembers()
 		for _, s := range f.servers[:2] {
-			s.Do(testContext(t), "DEL", "orders")
+			s.Do(groups.TestContext(t), "DEL", "orders")
 		}
-		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
-		wantErr(t, "Err", h.Err(), holdfast.ErrLost)
-		awaitEmpty(t, f.servers...)
+		groups.WantErr(t, "Unlock", h.Unlock(groups.TestContext(t)), holdfast.ErrLost)
+		groups.WantErr(t, "Err", h.Err(), holdfast.ErrLost)
+		groups.AwaitEmpty(t, f.servers...)
+	})
+}
+
+// An owner's operations run one at a time, so a stalled reentry of one member delays that
+// member's release. Unlock succeeds without it.
+func TestAStalledReentryDoesNotDelayTheReleaseOfAMajority(t *testing.T) {
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		inner := groups.StallReentry(t, f.proxies[0], f.members[0], h)
+		unlocked := groups.UnlockAsync(h)
+		redistest.Eventually(t, 2*time.Second, "a majority is released", func() bool { return f.lockedServers() <= 1 })
+		groups.WantErr(t, "Unlock", <-unlocked, nil)
+		inner.Resume()
+		if err := <-inner.Ended; err == nil {
+			groups.MustUnlock(t, inner.Hold)
+		}
+		groups.AwaitEmpty(t, f.servers...)
 	})
 }

@@ -1,4 +1,4 @@
-package multilock_test
+package quorum_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
+	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
 // A zone is a place in the network: the extra round trip from there to each server.
@@ -32,8 +33,8 @@ func equidistantZones(n int, apart time.Duration) []zone {
 }
 
 // newProcessIn returns a process in z. All processes know the servers by the same addresses.
-func (f *loadFixture) newProcessIn(z zone) (p process) {
-	for i, s := range f.servers {
+func (f *loadFixture) newProcessIn(z zone) (p groups.Process) {
+	for i, s := range f.Servers {
 		rdb := s.Client(f.T, func(o *redis.Options) {
 			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				server, err := simnet.Dial(ctx, network, addr)
@@ -57,9 +58,9 @@ func (f *loadFixture) newProcessIn(z zone) (p process) {
 }
 
 // connect opens the connections of p, and lets it measure their round trips.
-func (f *loadFixture) connect(p process) process {
-	for _, l := range p.everywhere("connects") {
-		mustUnlock(f.T, mustLock(f.T, l))
+func (f *loadFixture) connect(p groups.Process) groups.Process {
+	for _, l := range p.Everywhere("connects") {
+		groups.MustUnlock(f.T, groups.MustLock(f.T, l))
 	}
 	return p
 }
