@@ -23,27 +23,6 @@ import (
 var format5 = []scenario{
 	{"no grant of a plain lock", func(f *fixture) { turnsAmongGrants(f, "plain") }},
 	{"no grant of a write lock", func(f *fixture) { turnsAmongGrants(f, "write") }},
-	{"queued for a plain lock", func(f *fixture) { queueWithRenewal(f, "plain", "plain") }},
-	{"queued for a semaphore", func(f *fixture) { queueWithRenewal(f, "semaphore", "semaphore") }},
-	{"queued behind a writer", func(f *fixture) { queueWithRenewal(f, "write", "write") }},
-	{"queued behind a reader", func(f *fixture) { queueWithRenewal(f, "read", "write") }},
-	{"a killed waiter for a permit", func(f *fixture) { killedWaiter(f, "semaphore", "semaphore", "semaphore") }},
-	{"a killed waiter", func(f *fixture) { killedWaiter(f, "plain", "plain", "plain") }},
-	{"a killed writer", func(f *fixture) { killedWaiter(f, "read", "write", "read") }},
-}
-
-// queueWithRenewal makes four waiters of alternating versions wait with renewed leases, so
-// that the old ones request a grant if the lock type has them. They must be served in
-// order. The arguments are what a and the waiters acquire.
-func queueWithRenewal(f *fixture, held, wanted string) {
-	queue := f.openQueue(held)
-	waiters := []*worker{f.b, f.startLike(f.a), f.startLike(f.b), f.startLike(f.a)}
-	f.a.do("1 lease "+held+" "+f.name, "held")
-	for _, w := range waiters {
-		queue.Add(func() { w.send("1 lock " + wanted + " " + f.name) })
-	}
-	f.serveInOrder(queue, "1", waiters, false)
-	queue.AwaitRemoval()
 }
 
 // The ID and the lease of this version's client in turnsAmongGrants.

@@ -21,7 +21,8 @@ var versions = []struct {
 	{"8679c40", []string{"main.go", "later_kinds.go"}, format2},
 	{"03cc1ee", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2)},
 	{"6953d00", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format3)},
-	{"3f67a09", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format5)},
+	{"3f67a09", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format5, renewedQueues)},
+	{"d9c84ae0", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, renewedQueues)},
 }
 
 type scenario struct {
