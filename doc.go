@@ -64,7 +64,7 @@
 // It implements Lock with [fencedlock.Lock.Do], [fencedlock.Lock.Lock],
 // [fencedlock.Lock.TryLock], [fencedlock.Lock.ForceUnlock], [fencedlock.Lock.IsLocked],
 // [fencedlock.Lock.IsHeld], [fencedlock.Lock.HoldCount], [fencedlock.Lock.RemainingTTL]
-// and [fencedlock.Lock.Name]. [fencedlock.Lock.Single] is for internal use.
+// and [fencedlock.Lock.Name]. [fencedlock.Lock.Single] is not for applications.
 //
 // # Read/write locks
 //
@@ -158,9 +158,9 @@
 // 10 ms and at most a quarter of the lease.
 //
 // Mutual exclusion holds as long as the Redis master loses no data. After a failover, two
-// owners may hold a lock concurrently, usually for at most 10 seconds. [Guarantees] gives
-// the exact bounds. [WithRecoveryDelay] and [WithReplicaAcks] prevent that, at a cost in
-// availability.
+// owners may hold a lock concurrently, usually for 1 to 2 seconds, but longer during a
+// partition. [Guarantees] gives the exact bounds. [WithRecoveryDelay] and
+// [WithReplicaAcks] prevent that, at a cost in availability.
 //
 // # Errors
 //
@@ -168,9 +168,11 @@
 // not reply, calls fail with [ErrUnavailable]. If Redis rejects a command, the error
 // wraps its reply.
 //
-// Do returns the acquire's error, the function's error or [ErrLost], so completed work
-// never looks like a failed acquire. If only the release fails, the client logs that and
-// retries it in the background.
+// Do returns the acquire's error, the function's error or [ErrLost]. If only the release
+// fails, the client logs that and retries it in the background, so a function that
+// succeeded never looks like a failed acquire. A function that fails can, for example if
+// it returns the ErrNotAcquired of a nested lock. To tell the two apart, record whether
+// the function started.
 //
 // # Concurrency and shutdown
 //
@@ -180,6 +182,17 @@
 // [Client.Close] ends waiting calls and open holds with [ErrClosed]. It does not release
 // the locks, because the work may still be running. They are released by Unlock, which
 // still works after Close, or when their leases expire. Close the Redis client last.
+//
+// # Subpackages
+//
+// Applications import this package, holdfasttest in their tests, and tracing for ForRedis
+// and the names of spans and metrics. The other packages document the methods,
+// guarantees and keys of each type.
+//
+// Some names are exported only because holdfast's packages need them from each other. The
+// comment of each begins with "is not for applications", which also covers the methods of
+// such a type, and all of packages pubsub and watchdog. Programs that already use them
+// keep working.
 //
 // # Further reading
 //

@@ -20,10 +20,16 @@ type exported struct {
 func (e exported) String() string { return strings.TrimPrefix(e.recv+"."+e.name, ".") }
 
 // parseFiles returns the syntax trees of the files.
-func parseFiles(t *testing.T, files []string) (trees []*ast.File) {
+func parseFiles(t *testing.T, files []string) []*ast.File {
+	t.Helper()
+	return parseFilesInto(t, token.NewFileSet(), files)
+}
+
+// parseFilesInto is parseFiles for a caller that needs the positions.
+func parseFilesInto(t *testing.T, fset *token.FileSet, files []string) (trees []*ast.File) {
 	t.Helper()
 	for _, file := range files {
-		tree, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments|parser.SkipObjectResolution)
+		tree, err := parser.ParseFile(fset, file, nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 deprecated names must keep their types too
+
 package api
 
 import (

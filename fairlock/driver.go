@@ -29,7 +29,7 @@ var (
 	find        = script.New("fairlock.find", findSource)
 )
 
-// Verbs is for holdfast's own use: it returns the package's Lua scripts.
+// Verbs is not for applications. It returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{acquire, release, lastAttempt, find} }
 
 var traits = &engine.Traits{

@@ -22,9 +22,9 @@ import (
 //   - [rlock.Lock.Name] returns the lock's name.
 type Lock = rlock.Lock
 
-// New returns the lock with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.FairLock].
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.FairLock]. It returns the lock with the given
+// name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fair lock",
 		[]string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)

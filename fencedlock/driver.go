@@ -22,7 +22,7 @@ var (
 	lastToken = script.New("fencedlock.last", lastTokenSource)
 )
 
-// Verbs is for holdfast's own use: it returns the package's Lua scripts.
+// Verbs is not for applications. It returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{acquire, lastToken} }
 
 // driver extends the plain lock's driver to issue a token with each acquisition.

@@ -18,18 +18,17 @@ type Lock struct{ single *engine.Lock }
 
 var _ locking.Lock = (*Lock)(nil)
 
-// New returns the lock with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.FencedLock].
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.FencedLock]. It returns the lock with the
+// given name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fenced lock",
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithTokenRetention", "WithValue"}, opts...)
 	return &Lock{e.NewLock(driver{retention: script.Milliseconds(options.TokenRetention)}.traits(), name, key, options)}
 }
 
-// Single returns the underlying lock, or nil for a nil or zero Lock. It is for
-// holdfast's own use, for example when the lock is a member of a
-// [github.com/holdfast-go/holdfast.Client.MultiLock].
+// Single is not for applications. It returns the underlying lock, or nil for a nil or
+// zero Lock, so that l can be a member of a multi lock.
 func (l *Lock) Single() *rlock.Lock {
 	if l == nil {
 		return nil

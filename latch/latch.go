@@ -33,7 +33,7 @@ var (
 	inspect   = script.New("latch.look", inspectSource)
 )
 
-// Verbs is for holdfast's own use: it returns the package's Lua scripts.
+// Verbs is not for applications. It returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, inspect} }
 
 // Latch is the countdown latch that
@@ -47,9 +47,9 @@ type Latch struct {
 	polling *func() backoff.BackOff // from WithPolling, or nil; a pointer keeps Latch comparable
 }
 
-// New returns the latch with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.CountDownLatch].
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.CountDownLatch]. It returns the latch with the
+// given name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Latch {
 	options := locking.NewLockOptions("a latch", []string{"WithIdleExpiry", "WithPolling"}, opts...)
 	d := driver{engine: e, idle: options.IdleExpiry}

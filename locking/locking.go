@@ -6,9 +6,9 @@
 // of package [github.com/holdfast-go/holdfast]. This page is the reference for the
 // methods of Lock and Hold.
 //
-// [NewAcquire], [NewLockOptions] and [CheckDuration] are for the packages that implement
-// locks. Package locking imports no other holdfast package, so all of them can depend on
-// it.
+// [Acquire], [LockOptions], their constructors and [CheckDuration] are not for
+// applications. They are for the packages that implement locks, all of which import this
+// one.
 package locking
 
 import (

@@ -15,8 +15,8 @@ const MaxDuration = 10 * 365 * 24 * time.Hour
 // An AcquireOption configures a single call that acquires a lock or permits.
 type AcquireOption func(*Acquire)
 
-// Acquire holds the settings of one acquisition after its options are applied. It is for
-// holdfast's own use.
+// Acquire is not for applications. It holds the settings of one acquisition after its
+// options are applied.
 type Acquire struct {
 	Wait         time.Duration // maximum wait if Bounded is set; 0 means a single attempt
 	Bounded      bool          // whether WithWait was given
@@ -50,9 +50,9 @@ func WithMinHold(minimum time.Duration) AcquireOption {
 	return func(a *Acquire) { a.MinHold = minimum }
 }
 
-// NewAcquire applies and validates opts. It returns [ErrInvalidDuration] if a duration is
-// out of range. A wait shorter than 1 ms becomes 0, and a fixed lease is raised to the
-// minimum hold time. It is for holdfast's own use.
+// NewAcquire is not for applications. It applies and validates opts, and returns
+// [ErrInvalidDuration] if a duration is out of range. A wait shorter than 1 ms becomes
+// 0, and a fixed lease is raised to the minimum hold time.
 func NewAcquire(opts ...AcquireOption) (Acquire, error) {
 	if len(opts) == 0 {
 		return Acquire{}, nil // the common case; avoids an allocation
@@ -87,9 +87,9 @@ func NewAcquire(opts ...AcquireOption) (Acquire, error) {
 	return a, nil
 }
 
-// CheckDuration returns an error that wraps [ErrInvalidDuration] unless d is between 1 ms
-// and [MaxDuration]. name identifies the duration in the message. It is for holdfast's
-// own use.
+// CheckDuration is not for applications. It returns an error that wraps
+// [ErrInvalidDuration] unless d is between 1 ms and [MaxDuration]. name identifies the
+// duration in the message.
 func CheckDuration(name string, d time.Duration) error {
 	switch {
 	case d < 0:
@@ -106,8 +106,8 @@ func CheckDuration(name string, d time.Duration) error {
 // or the type does not support it, the error is reported when the lock is first used.
 type LockOption func(*LockOptions)
 
-// LockOptions holds the settings of a lock after its options are applied. It is for
-// holdfast's own use.
+// LockOptions is not for applications. It holds the settings of a lock after its options
+// are applied.
 type LockOptions struct {
 	Polling     func() backoff.BackOff // nil means pub/sub notifications
 	WaiterLease time.Duration          // 0 means the lock type's default
@@ -247,10 +247,10 @@ func (o *LockOptions) fail(err error) {
 	}
 }
 
-// NewLockOptions applies opts for a lock type that accepts only the options named in
-// supported. kind describes the type in error messages, as in "a fair lock". The first
-// invalid or unsupported option is reported in the Err field of the result. It is for
-// holdfast's own use.
+// NewLockOptions is not for applications. It applies opts for a lock type that accepts
+// only the options named in supported. kind describes the type in error messages, as in
+// "a fair lock". The first invalid or unsupported option is reported in the Err field of
+// the result.
 func NewLockOptions(kind string, supported []string, opts ...LockOption) LockOptions {
 	if len(opts) == 0 {
 		return LockOptions{} // o escapes to the heap

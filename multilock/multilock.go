@@ -27,6 +27,8 @@ type Multi struct {
 var _ locking.Lock = (*Multi)(nil)
 
 // Red is an alias for [redlock.Lock].
+//
+// Deprecated: Use [redlock.Lock].
 type Red = redlock.Lock
 
 // NewRed calls [redlock.New].
@@ -34,9 +36,9 @@ type Red = redlock.Lock
 // Deprecated: Use [github.com/holdfast-go/holdfast.Client.RedLock].
 func NewRed(tracer *tracing.Tracer, locks ...locking.Lock) *Red { return redlock.New(tracer, locks...) }
 
-// New returns a multi lock with the given members. Applications should use
-// [github.com/holdfast-go/holdfast.Client.MultiLock], which supplies the client's tracer.
-// A nil tracer disables tracing.
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.MultiLock], which supplies the client's
+// tracer. It returns a multi lock with the given members. A nil tracer disables tracing.
 //
 // New does not contact Redis. Invalid members are reported when the lock is first used.
 func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
@@ -85,7 +87,7 @@ func (l *Multi) Do(ctx context.Context, fn func(context.Context) error, opts ...
 	return l.group.Do(ctx, fn, opts...)
 }
 
-// Group returns the internal form of l, or nil if l is nil. It is for holdfast's own use.
+// Group is not for applications. It returns the internal form of l, or nil if l is nil.
 func (l *Multi) Group() *group.Group {
 	if l == nil {
 		return nil

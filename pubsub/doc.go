@@ -1,4 +1,5 @@
-// Package pubsub is used internally by holdfast.Client; programs do not need it.
+// Package pubsub is not for applications. holdfast.Client uses it to receive
+// notifications.
 //
 // A [Manager] maintains the Redis pub/sub subscriptions of one client and wakes the
 // goroutines that wait for a notification. All locks of the client share it, and it is

@@ -32,7 +32,7 @@ var (
 	probe   = script.New("ratelimiter.probe", probeSource)
 )
 
-// Verbs is for holdfast's own use: it returns the package's Lua scripts.
+// Verbs is not for applications. It returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{acquire, prune, setRate, remove, probe} }
 
 // opCost is the script.Op.Cost of an operation that prunes.

@@ -26,9 +26,9 @@ type Limiter struct {
 	ops    ops
 }
 
-// New returns the rate limiter with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.RateLimiter].
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.RateLimiter]. It returns the rate limiter with
+// the given name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, rate int, interval time.Duration, opts ...locking.LockOption) *Limiter {
 	options := locking.NewLockOptions("a rate limiter", []string{"WithIdleExpiry", "WithRateUpdate"}, opts...)
 	q, err := newQuota(rate, interval, options.IdleExpiry)

@@ -25,9 +25,9 @@ type Lock struct {
 
 var _ locking.Lock = (*Lock)(nil)
 
-// New returns a quorum lock with the given members. Applications should use
-// [github.com/holdfast-go/holdfast.Client.RedLock], which supplies the client's tracer. A
-// nil tracer disables tracing.
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.RedLock], which supplies the client's tracer.
+// It returns a quorum lock with the given members. A nil tracer disables tracing.
 //
 // New does not contact Redis. Invalid members are reported when the lock is first used.
 func New(tracer *tracing.Tracer, locks ...locking.Lock) *Lock {
@@ -74,7 +74,7 @@ func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...l
 	return l.group.Do(ctx, fn, opts...)
 }
 
-// Group returns the internal form of l, or nil if l is nil. It is for holdfast's own use.
+// Group is not for applications. It returns the internal form of l, or nil if l is nil.
 func (l *Lock) Group() *group.Group {
 	if l == nil {
 		return nil
@@ -82,7 +82,10 @@ func (l *Lock) Group() *group.Group {
 	return l.group
 }
 
-// Members returns the lock's members. It is for holdfast's own use.
+// Members is not for applications. It returns the lock's members.
+//
+// Deprecated: holdfast no longer calls it. Keep the locks that you passed to
+// [github.com/holdfast-go/holdfast.Client.RedLock].
 func (l *Lock) Members() (members []*rlock.Lock) {
 	for _, m := range l.group.Locks {
 		members = append(members, (*rlock.Lock)(m))
@@ -136,9 +139,9 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	return freed, err
 }
 
-// HoldersOf is the first step of [Lock.ForceUnlock]. It returns the current owners of
-// each member that replied, or an error unless a majority replied. It is for holdfast's
-// own use.
+// HoldersOf is not for applications. It is the first step of [Lock.ForceUnlock], and
+// returns the current owners of each member that replied, or an error unless a majority
+// replied.
 func (l *Lock) HoldersOf(ctx context.Context) (map[*rlock.Lock][]engine.ForceTarget, error) {
 	type memberOwners struct {
 		member  *engine.Lock
@@ -155,10 +158,10 @@ func (l *Lock) HoldersOf(ctx context.Context) (map[*rlock.Lock][]engine.ForceTar
 	return holders, err
 }
 
-// ForceFrom is the second step of [Lock.ForceUnlock]. It releases the members from the
-// owners that [Lock.HoldersOf] returned, and reports whether any was held. A member that
-// is missing from holders is skipped and counts as not having replied. It is for
-// holdfast's own use.
+// ForceFrom is not for applications. It is the second step of [Lock.ForceUnlock]. It
+// releases the members from the owners that [Lock.HoldersOf] returned, and reports
+// whether any was held. A member that is missing from holders is skipped and counts as
+// not having replied.
 func (l *Lock) ForceFrom(ctx context.Context, holders map[*rlock.Lock][]engine.ForceTarget) (bool, error) {
 	freed, err := queryMajority(l, "force-unlock", func(m *engine.Lock) (bool, error) {
 		targets, replied := holders[(*rlock.Lock)(m)]

@@ -5,7 +5,8 @@
 //	lock := client.RLock("lock:orders")
 //
 // Its methods are documented at [locking.Lock]. It supports the lock options WithPolling,
-// WithRenewedLease, WithoutReentry and WithValue.
+// WithRenewedLease, WithoutReentry and WithValue. [Lock] is the only name in this package
+// that applications use.
 //
 // # Guarantees
 //
@@ -24,9 +25,10 @@
 // other for up to a millisecond. Package internal/advisory has the exact bound.
 //
 // Mutual exclusion is not guaranteed if a failover loses the acquisition, if the key is
-// deleted or evicted, or if the server's clock jumps forward. The hold detects such a
-// loss at its next renewal. See docs/guarantees.md for the details and a glossary, and
-// docs/failover.md for the options that make failovers safe.
+// deleted or evicted, or if the server's clock jumps forward. The hold usually detects a
+// failover within a second or two, and any such loss at its next renewal at the latest.
+// See docs/guarantees.md for the details and a glossary, and docs/failover.md for the
+// options that make failovers safe.
 //
 // # Redis keys
 //

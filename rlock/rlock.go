@@ -21,8 +21,8 @@ func (l *Lock) inner() *engine.Lock { return (*engine.Lock)(l) }
 
 var _ locking.Lock = (*Lock)(nil)
 
-// New returns the lock with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call [github.com/holdfast-go/holdfast.Client.RLock].
+// New is not for applications. They call [github.com/holdfast-go/holdfast.Client.RLock].
+// It returns the lock with the given name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a plain lock",
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)

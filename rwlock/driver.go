@@ -49,7 +49,7 @@ var (
 	inspect = script.New("rwlock.inspect", inspectSource)
 )
 
-// Verbs is for holdfast's own use: it returns the package's Lua scripts.
+// Verbs is not for applications. It returns the package's Lua scripts.
 func Verbs() []*script.Script {
 	return []*script.Script{
 		readAcquire, readRenew, readRelease, readUndo,

@@ -17,9 +17,9 @@ type Lock struct {
 	read, write *rlock.Lock
 }
 
-// New returns the lock with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.ReadWriteLock].
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.ReadWriteLock]. It returns the lock with the
+// given name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a read/write lock",
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)

@@ -45,7 +45,7 @@ var (
 	size = script.New("permits.size", sizeSource)
 )
 
-// Verbs is for holdfast's own use: it returns the package's Lua scripts.
+// Verbs is not for applications. It returns the package's Lua scripts.
 func Verbs() []*script.Script {
 	return []*script.Script{
 		acquire, release, inspect, permitsAcquire, permitsRelease, permitsInspect, set, size, expireIdle,

@@ -2,9 +2,9 @@ package semaphore
 
 import "github.com/holdfast-go/holdfast/rlock"
 
-// EngineLock returns the lock that stands for n permits of s, or for as many as one call
-// can acquire if that is fewer. It returns nil unless s is a *Semaphore or a
-// *PermitSemaphore. It is for holdfast's own use.
+// EngineLock is not for applications. It returns the lock that stands for n permits of
+// s, or for as many as one call can acquire if that is fewer. It returns nil unless s is
+// a *Semaphore or a *PermitSemaphore.
 func EngineLock(s any, n int) *rlock.Lock {
 	semaphore, ok := s.(interface{ inner() *pool })
 	if !ok {

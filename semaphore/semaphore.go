@@ -24,9 +24,9 @@ import (
 // the errors that all methods share.
 type Semaphore struct{ pool *pool }
 
-// New returns the semaphore with the given name, stored in Redis under key. It is for
-// holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.Semaphore].
+// New is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.Semaphore]. It returns the semaphore with the
+// given name, stored in Redis under key.
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Semaphore {
 	return &Semaphore{newPool(e, name, key, pool{
 		maxPerCall: math.MaxInt32,
@@ -166,9 +166,9 @@ type PermitSemaphore struct{ pool *pool }
 // for which the script blocks Redis.
 const maxIDs = 1000
 
-// NewPermits returns the permit semaphore with the given name, stored in Redis under key.
-// It is for holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.PermitSemaphore].
+// NewPermits is not for applications. They call
+// [github.com/holdfast-go/holdfast.Client.PermitSemaphore]. It returns the permit
+// semaphore with the given name, stored in Redis under key.
 func NewPermits(e *engine.Engine, name, key string, opts ...locking.LockOption) *PermitSemaphore {
 	return &PermitSemaphore{newPool(e, name, key, pool{
 		maxPerCall: maxIDs,

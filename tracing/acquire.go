@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// An Acquire records the span and metrics of one acquisition. The zero value does
-// nothing. Copies refer to the same acquisition. It is not safe for concurrent use.
+// Acquire is not for applications. It records the span and metrics of one acquisition.
+// The zero value does nothing. Copies refer to the same acquisition. It is not safe for
+// concurrent use.
 type Acquire struct {
 	s *acquireSpan
 }
@@ -69,8 +70,9 @@ func (t *Tracer) acquire(ctx context.Context, kind, name, metricLabel string) Ac
 
 type electionKey struct{}
 
-// ForElection returns a context whose acquisitions, and the metrics of their holds, have
-// [AttrElection]. A standby waits and a leader holds for days, which alerts must ignore.
+// ForElection is not for applications. It returns a context whose acquisitions, and the
+// metrics of their holds, have [AttrElection]. A standby waits and a leader holds for
+// days, which alerts must ignore.
 func ForElection(ctx context.Context) context.Context {
 	return context.WithValue(ctx, electionKey{}, true)
 }

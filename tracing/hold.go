@@ -10,8 +10,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A Hold records the span and metrics of one hold. The zero value does nothing. It is a
-// single pointer, because a program may have a hundred thousand holds.
+// Hold is not for applications. It records the span and metrics of one hold. The zero
+// value does nothing. It is a single pointer, because a program may have a hundred
+// thousand holds.
 type Hold struct {
 	s *holdSpan
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A LatchWait records the span and metrics of one wait for a latch. The zero value does
-// nothing. It is not safe for concurrent use.
+// LatchWait is not for applications. It records the span and metrics of one wait for a
+// latch. The zero value does nothing. It is not safe for concurrent use.
 type LatchWait struct{ s *acquireSpan }
 
 // LatchWait starts a latch.wait span as a child of the span in ctx. The caller must call

@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A RateLimit records the span and metrics of one call for a rate limiter's permits. The
-// zero value does nothing. It is not safe for concurrent use.
+// RateLimit is not for applications. It records the span and metrics of one call for a
+// rate limiter's permits. The zero value does nothing. It is not safe for concurrent
+// use.
 //
 // Waiting and refusals are a limiter's normal work, so they are kept out of the histogram
 // of locks, and out of its alerts.

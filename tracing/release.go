@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Release records the span and the outcome of one Unlock. The zero value does nothing.
+// Release is not for applications. It records the span and the outcome of one Unlock.
+// The zero value does nothing.
 type Release struct {
 	tracer *Tracer
 	span   trace.Span // nil if spans are disabled

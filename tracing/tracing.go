@@ -11,8 +11,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A Tracer emits spans and metrics. A nil *Tracer is valid and emits nothing. It is safe
-// for concurrent use.
+// Tracer is not for applications. It emits spans and metrics. A nil *Tracer is valid and
+// emits nothing. It is safe for concurrent use.
 type Tracer struct {
 	spans   trace.Tracer // nil if spans are disabled
 	metrics *instruments // nil if metrics are disabled
@@ -23,9 +23,9 @@ type Tracer struct {
 	onPanic    *func(reason string)      // set by WithPanicHandler; may be nil
 }
 
-// New returns a Tracer for the given providers. A nil provider disables its signal and
-// does not select the global provider. If both are nil, New returns a nil *Tracer, which
-// is valid.
+// New is not for applications. It returns a Tracer for the given providers. A nil
+// provider disables its signal and does not select the global provider. If both are nil,
+// New returns a nil *Tracer, which is valid.
 //
 // If the first metricNames argument is false, metrics omit the lock.name attribute, which
 // limits their cardinality. The default is true, and further arguments are ignored. Spans

@@ -1,4 +1,4 @@
-// Package watchdog is used internally by holdfast.Client; programs do not need it.
+// Package watchdog is not for applications. holdfast.Client uses it to renew leases.
 //
 // A [Watchdog] renews the leases of one client and reports when their deadlines pass. It
 // uses one goroutine and one timer, and is independent of the lock type: each [Lease]
