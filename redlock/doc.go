@@ -24,9 +24,9 @@
 // the oldest of their clients logs one warning. Sentinel clients are not compared, and two
 // addresses of one server are not detected.
 //
-// If any member has WithPolling, waiters use no gate (see below) and do not subscribe. They
-// try all members at the intervals of the first such policy. A holder still subscribes on
-// the servers of the members without the option.
+// If any member has WithPolling, waiters do not queue or subscribe. They try all members at
+// the intervals of the first such policy. A holder still subscribes on the servers of the
+// members without the option.
 //
 // # Guarantees
 //
@@ -88,37 +88,20 @@
 // A recovery delay suspends the policy only if its end can give a majority. A reentry never
 // waits for another owner's member. It follows the policy until its own members reply.
 //
-// # Split votes
+// # Contention
 //
-// Concurrent callers can each get a minority. If they have little or no wait, they retry the
-// busy members a few times, and withdraw in the order of the servers' addresses until one has
-// a majority. With three servers, that takes at most six retries of 5 ms and a round trip
-// each. The winner then confirms that Redis still has the members that it kept. A call that
-// finds all members busy does not retry. There can still be no winner if a competitor takes
-// longer than those retries to release its members, or if one server is slow and another has
-// a dead process's key.
+// A caller that finds the lock busy waits for one member, as it would for a plain lock,
+// and then tries the others. A turn therefore costs one round trip more than that of a
+// plain lock. All callers choose that member by its server's address, so use the same
+// addresses in all processes. The lock does not depend on that server: if it fails,
+// becomes slow or has a dead process's key, the callers move to another one.
 //
-// Polling callers do the same while a server is slow. They cannot avoid split votes, so under
-// contention that server still lowers their throughput.
+// Of concurrent callers with little or no wait, one normally acquires the lock. There can
+// be no winner if a competitor is slow to release its members, or if one server is slow
+// and another has a dead process's key. Under contention, a slow server lowers the
+// throughput of polling callers.
 //
-// # Waiting
-//
-// A caller that finds the lock busy waits for one member, its gate, as it would for a
-// plain lock. Once it has that member, it tries the others. A turn then costs one round trip
-// more than that of a plain lock. The gate is the first member by server address that is
-// neither slow nor failing, so use the same addresses in all processes. If a server is slow
-// for only some clients, the others pass through two gates, and can get fewer turns.
-//
-// The lock does not depend on the gate's server. A waiter probes the gate every 500 ms, or
-// more often with a short wait or lease, and once more before its wait ends. It leaves if the
-// gate does not reply, or if it keeps its holder while a majority of the others is released,
-// as a dead process's key does. That takes two or three probes, and the client's next calls
-// avoid that gate. Behind a long hold, the waiter probes all members after each release, and
-// every 5 seconds.
-//
-// A call whose wait is too short for that probes the gate before it queues. A single attempt
-// uses no gate. A cancellation cannot be foreseen, so it can come before the first probe. The
-// client's next calls then probe immediately.
+// Package internal/quorum explains both mechanisms.
 //
 // # Slow and unresponsive servers
 //
