@@ -1,4 +1,4 @@
-# CONTRIBUTING.md describes the targets. As root, they install missing Debian
+# CONTRIBUTING.md says when to run which target. As root, they install missing Debian
 # packages with apt; NO_INSTALL=1 turns that off.
 
 GO ?= go
@@ -105,6 +105,7 @@ test-newest: redis-server
 model:
 	scripts/model.sh
 
+# lint-core, govulncheck and go vet for macOS, in all modules.
 lint:
 	scripts/lint.sh
 
@@ -148,6 +149,7 @@ dashboard:
 adapters: redis-server
 	$(GO) -C examples/adapters test -timeout 300s ./...
 
+# Runs the benchmarks of bench/README.md.
 bench: redis-server
 	cd bench && $(GO) run . $(BENCHFLAGS)
 
@@ -167,6 +169,7 @@ test-install:
 dist:
 	scripts/dist.sh
 
+# Runs the tests with coverage, and writes cover.out.
 cover: redis-server cc nutcracker
 	rm -rf cover.d && mkdir cover.d
 	$(GO) test -timeout 30m -coverpkg=./... ./... ./cmd/holdfast/internal/inspect -args -test.gocoverdir=$(CURDIR)/cover.d

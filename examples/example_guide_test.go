@@ -147,6 +147,14 @@ func leadScheduler(ctx context.Context, client *holdfast.Client, runScheduler ta
 	})
 }
 
+func retryFiveTimes(ctx context.Context, client *holdfast.Client, work task) error {
+	fiveRetries := func() backoff.BackOff {
+		return backoff.WithMaxRetries(backoff.NewExponentialBackOff(), 5)
+	}
+	report := client.RLock("lock:report", holdfast.WithPolling(fiveRetries))
+	return report.Do(ctx, work, holdfast.WithWait(time.Minute)) // also limits an outage
+}
+
 func newClientWithRetryPolicy(rdb redis.UniversalClient) (*holdfast.Client, error) {
 	return holdfast.New(rdb, holdfast.WithRetry(func() backoff.BackOff {
 		return backoff.NewExponentialBackOff(

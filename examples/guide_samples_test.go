@@ -35,6 +35,9 @@ func guideSamples(client *holdfast.Client) map[string]sample {
 		"TryLock": {order, func(ctx context.Context, work task) error {
 			return readmeTryLock(ctx, order, work)
 		}},
+		"retryable lock": {client.RLock("lock:report"), func(ctx context.Context, work task) error {
+			return retryFiveTimes(ctx, client, work)
+		}},
 		"FairLock": {client.FairLock("lock:printer"), func(ctx context.Context, work task) error {
 			return printInTurn(ctx, client, work)
 		}},
@@ -363,6 +366,20 @@ func TestLeadSampleHasOneLeaderBeforeAndAfterAnOutage(t *testing.T) {
 }
 
 // With the default policy, the call would retry until its context is done.
+// The policy's five pauses take 6.6 s on average, and between half and 1.5 times as long.
+func TestRetryableLockSampleStopsWithItsPolicy(t *testing.T) {
+	withClient(t, func(t *testing.T, client *holdfast.Client) {
+		free := holdfasttest.Busy(t, client.RLock("lock:report"))
+		start := time.Now()
+		wantError(t, "a lock that stays busy", retryFiveTimes(t.Context(), client, mustNotRun(t)), holdfast.ErrNotAcquired)
+		if got := time.Since(start); got < 3*time.Second || got > 10*time.Second {
+			t.Errorf("got a refusal after %v, want between 3 s and 10 s", got)
+		}
+		time.AfterFunc(time.Second, free)
+		wantError(t, "a lock that becomes free", retryFiveTimes(t.Context(), client, succeed), nil)
+	})
+}
+
 func TestRetrySampleGivesUpWhileRedisIsUnavailable(t *testing.T) {
 	captureLog(t)
 	server := miniredis.RunT(t)

@@ -30,4 +30,13 @@
 // renewed. In a [testing/synctest] bubble they follow the bubble's clock, so sleeping past
 // a lease takes no real time. Create the client inside the bubble. Commands take no virtual
 // time there, so after synctest.Wait every call has returned or is waiting.
+//
+// On a miniredis server that this package did not start, these clocks differ:
+//
+//   - Keys do not expire as time passes, unless you call ClockTTL(true).
+//   - FastForward expires a lock without ending its hold, because the client measures the
+//     lease on its own clock. A second caller can then acquire the lock, and both holds are
+//     valid until the first one is renewed or unlocked.
+//   - FastForward does not refill a rate limiter, which reads the server's clock. Advance
+//     that clock with SetTime.
 package holdfasttest

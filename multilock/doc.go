@@ -6,7 +6,7 @@
 // A multi lock has no Redis key of its own. It also excludes callers that lock a single
 // member, and a hold's context can be used to reenter any member.
 //
-// For the quorum lock, see package [redlock]. [Red] and [NewRed] are aliases for it.
+// For the quorum lock, see package [redlock].
 //
 // # Members
 //
@@ -70,7 +70,8 @@
 // other callers have recently waited for a member, the call skips that attempt and joins
 // them, preferably at a member where calls have run out of time. Members that the caller
 // already holds are reentered last, in a separate request, because that extends their
-// leases.
+// leases. A failed call therefore leaves those leases unchanged, unless it fails during that
+// request or the final renewal (see below).
 //
 // # Waiting
 //
@@ -94,6 +95,11 @@
 // members and has a similar size (more than half, and at most double). While Redis has a
 // backlog, it takes 16 turns even without such calls. The exception does not apply if the
 // busy member is a fair or quorum lock.
+//
+// After a back-off under rule 3, a call may keep its members for up to twice the length of
+// the hold that caused it. Members on other servers or slots add a round trip to each turn,
+// and another with a fixed lease. If the calls compete for two overloaded members there,
+// especially fair locks, a multi lock can get few turns or none.
 //
 // Each call that passes its turn on takes a round trip, so a caller of the same client that
 // is queued behind many of them may exhaust a short wait although its member is free.

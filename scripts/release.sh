@@ -3,6 +3,17 @@
 #
 # Tags the library, commits the CLI's requirement of that version, and tags the CLI.
 # With --pin it only makes the CLI require HEAD. It pushes nothing.
+#
+# The library and the CLI share a version number. "go install .../cmd/holdfast@version"
+# ignores go.work and uses the library version in cmd/holdfast/go.mod. Until a tag exists,
+# @latest means the newest commit. To make a release:
+#
+#  1. Run .ci/run and the nightly targets. Date the section in CHANGELOG.md and commit.
+#  2. Run "scripts/release.sh v0.1.0", and push with the command that it prints.
+#  3. Run "make dist VERSION=v0.1.0", and attach dist/* to the release.
+#  4. Add the tag to scripts/apidiff.sh, tests/upgrade and the table in docs/upgrading.md.
+#  5. After the first tag, replace the clone-based installation steps in the README, docs
+#     and the demo's summary.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 module=github.com/holdfast-go/holdfast

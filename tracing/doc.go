@@ -1,5 +1,6 @@
-// Package tracing implements holdfast's OpenTelemetry instrumentation. Applications
-// call only [ForRedis] directly. Enable it with the Client options
+// Package tracing implements holdfast's OpenTelemetry instrumentation. Applications use
+// only [ForRedis] and the constants. [Tracer] and the types that it returns are not for
+// applications. Enable the instrumentation with the Client options
 // [github.com/holdfast-go/holdfast.WithTracerProvider] and
 // [github.com/holdfast-go/holdfast.WithMeterProvider], and limit metric cardinality with
 // [github.com/holdfast-go/holdfast.WithMetricNames].
@@ -29,11 +30,24 @@
 // the last queue that it joined. After a hand-over event, the lock.hold spans of the two
 // callers may overlap briefly.
 //
+// A multi lock's name is shortened in spans, metrics, logs and error messages if it exceeds
+// 1,024 bytes, as in "multi(a, b, ... #5d41402abc4b2a76)". An error message stops listing
+// failed members after 4,096 bytes. Name, LockError.Name, errors.Is and errors.As still cover
+// every member.
+//
 // OpenTelemetry exports a span only when it ends, so a hold that never ends has no span.
 // The metric holdfast.held still counts it.
 //
 // Errors are recorded on spans as exceptions, except that a lost hold only gets the error
 // status "hold lost" with the cause. A busy lock and a canceled wait are not span errors.
+//
+// # Spans of Redis commands
+//
+// With a tracing hook such as redisotel, only the first ten requests of a waiting call get
+// spans. Other calls trace about ten members of a multi lock. Renewals and observers get none,
+// unless the sampler keeps every span regardless of its parent. The handshake of a pub/sub
+// connection gets root spans. Concurrent calls may share one command, whose span then appears
+// in only one of their traces.
 //
 // # Metrics
 //
@@ -41,6 +55,10 @@
 // own series in every per-lock metric. Unless WithMetricNames groups them, names after a
 // Tracer's first 1,000 are therefore recorded as [OverflowName]. Spans keep the full name,
 // because their cost does not depend on cardinality.
+//
+// holdfast.renewals counts each member of a multi or quorum lock separately.
+// holdfast.quorum.failures includes attempts to restore a hold's missing member, and acquires
+// on a server that lacks replicas or is within its recovery delay, but no canceled calls.
 //
 // Durations use the monotonic clock and support exemplars. They are recorded when a call
 // or hold ends, so the histograms do not show one that is stuck.
@@ -70,18 +88,5 @@
 // one pointer each, so 100,000 holds cost 800 kB. With only one provider, no work is done
 // for the other signal.
 //
-// BenchmarkLifecycle in tests/telemetry measures acquire, wait, hold, renewal and release
-// with the SDK, excluding export:
-//
-//	providers              time     memory  allocations
-//	none                   18 ns    0 B     0
-//	spans, not sampled     2.1 µs   1.4 kB  16
-//	spans, sampled         6.2 µs   6.4 kB  29
-//	metrics                4.3 µs   0.3 kB  8
-//	metrics without names  6.6 µs   0.3 kB  8
-//
-// The times are medians of three runs on one of two virtual cores of a busy AMD EPYC, and
-// vary by up to a factor of two:
-//
-//	go -C tests test ./telemetry -run '^$' -bench Life -cpu 1 -count 3 -benchtime 0.3s
+// bench/README.md has the measured cost, under "Telemetry".
 package tracing

@@ -23,7 +23,8 @@ func compositeOf(arg, name string) (c lockstatus.Composite, ok bool) {
 // checkComposite keeps a multi or quorum lock from passing as free. It returns a usage
 // error if the name is not in use but one of its members is held. Without that evidence it
 // only warns, because a single lock can have the same name. If Redis fails, the command's
-// own read reports or retries that.
+// own read reports or retries that. After a warning, the exit status and JSON are those of a
+// free lock, and say nothing about the other servers of a quorum.
 func (conn *redisConn) checkComposite(ctx context.Context, arg, name string) error {
 	c, ok := compositeOf(arg, name)
 	if !ok {

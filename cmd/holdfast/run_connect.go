@@ -77,7 +77,7 @@ const (
 )
 
 // attemptContext limits a step to wait, which is what is left of --wait. The step may
-// take longer while Redis keeps replying.
+// take longer while Redis keeps replying. Replies of sentinels do not count.
 func (r *runner) attemptContext(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	if r.wait <= 0 {
 		return context.WithCancel(ctx)
@@ -118,6 +118,15 @@ func (r *runner) awaitRedis(ctx context.Context, start func(context.Context) err
 
 // connectAll connects to the servers concurrently and sets r.conns and r.server. It returns
 // each server's error, which is context.Canceled if the others did not wait for it.
+//
+// Once a majority has connected, the others get minorityTimeout. A slower server still takes
+// part in the lock. It is assumed to be no cluster unless its URL or --cluster says so, and to
+// need $REDISCLI_AUTH if another server does.
+//
+// The others get connection.Timeout instead, or half of the remaining --wait, if a server
+// turned out to be a cluster or a Sentinel URL's password to be the master's. --cluster or
+// "&password=" in the URLs avoids that. The same applies if $REDISCLI_AUTH is set and the
+// majority did not need it.
 func (r *runner) connectAll(ctx context.Context, urls []string) []error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -20,7 +20,8 @@ type Jobs struct {
 }
 
 // Lock makes one attempt, so a scheduler that finds the lock busy skips the run. Give
-// each job a unique name with gocron.WithName.
+// each job a unique name with gocron.WithName, and a DurationJob the same WithStartAt in
+// every scheduler.
 func (j Jobs) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	return j.Client.RLock("lock:job:"+job).Lock(ctx, holdfast.WithWait(0), holdfast.WithMinHold(j.MaxSkew))
 }

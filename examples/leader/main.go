@@ -4,7 +4,13 @@
 //
 //	curl localhost:8080
 //
-// Set ADDR=127.0.0.1:8081, and the same REDIS_URL, to start a second instance.
+// Set ADDR=127.0.0.1:8081, and the same REDIS_URL, to start a second instance. ADDR must be
+// an address that the other processes can reach. They forward requests to it over plain HTTP.
+//
+//   - Without a reachable leader, the response is 503 with Retry-After.
+//   - If the leader fails during a request or takes over 3 seconds, a follower responds with
+//     502. The work may have been done.
+//   - On SIGTERM, the leader finishes its requests and then releases the lock.
 package main
 
 import (

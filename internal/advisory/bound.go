@@ -29,7 +29,8 @@ import (
 // A standby, which is a waiter in no hurry, needs a slot to start a queue. Without one, it
 // joins a queue that exists, and otherwise only reads the lease and races for each release.
 // Idle standbys give up all but half of the slots, which leaves the others for locks that
-// change hands. There are more slots for standbys that keep losing.
+// change hands. There are more slots for standbys that keep losing. About 250 locks per client
+// that keep changing hands therefore still take turns, although a standby may first lose three.
 //
 // Exclusion does not depend on a Bound. It decides only when a waiter runs the lock type's
 // unchanged script, and whether the queue wraps that.

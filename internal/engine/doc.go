@@ -91,9 +91,27 @@
 // A waiter that was chosen always receives from the channel, even if its wait ends at the
 // same moment. localWaiter.leave then releases the hold, so the lock cannot leak.
 //
+// # Adding a lock type
+//
+//  1. Create a package with doc.go (guarantees, keys, differences from Redisson), the type,
+//     driver.go and the scripts. Code that only this type needs stays there, and keeps
+//     per-client state with [StateOf].
+//  2. Implement [Driver], or [LockDriver] for a Lock. State the type's sharing, its optional
+//     operations and its steps for Check in one [Traits], and add it to
+//     TestEachLockTypeHasItsOwnTraits. Waiting, renewal and retries are provided. A
+//     synchronizer without holds follows package latch, and sets only Kind and Check.
+//  3. Add its layer to api/architecture_test.go, a constructor to Client, and its scripts
+//     to New.
+//  4. Add a locktest.Kind to the fixture, and run it in tests/conformance and
+//     tests/deployments. Add the type to tests/options. Test its scripts and raw keys in its
+//     own package, and its guarantees under faults in a new package in tests.
+//  5. Add an example for every exported name, and update docs/getting-started.md,
+//     docs/redisson.md and the changelog.
+//
 // # Files
 //
 //	lock.go            Lock, and the choice of strategy
+//	do.go              Do, for every type with holds
 //	acquisition.go     the strategies and the wait loop
 //	request.go         one attempt
 //	reply.go           the decoded reply to an attempt
@@ -117,6 +135,7 @@
 //	query.go           IsLocked and other calls that never wait
 //	object.go          names, and calls that need no Lock
 //	force.go           ForceUnlock
+//	wrong_type.go      the hint in a WRONGTYPE error
 //	check.go           the runner of Client.Check
 //	check_steps.go     the steps of Check that several types share
 //	driver.go          the traits and interfaces that describe a lock type

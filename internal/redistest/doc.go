@@ -17,7 +17,14 @@
 // In real time, [Limit], [Await] and [Eventually] extend every bound to [HangTimeout],
 // so they only catch hangs. That is long enough for a fallback, such as a waiter's
 // periodic poll, to hide a broken mechanism. To prove that something happens promptly,
-// assert its cause or use virtual time.
+// assert its cause, as fixture.Recorder.WantWokenByMessage does, or use virtual time. Wait
+// for work of many steps with [AwaitCount], and for cleanups with [AwaitCleanup].
+//
+// A test in real time uses the default lease, or [ShortLease] to test expiry. It can still
+// fail if the machine freezes for the reply timeout of 3 s. An acquire can execute after
+// Unlock has returned, if it was resent or is a quorum lock's last. The lock is then briefly
+// held again, so do not assert that its keys stay absent, and give a single attempt an unused
+// name.
 //
 // # Virtual time
 //
@@ -37,6 +44,8 @@
 // Redis's background work also runs in real time. Wait for it with [AwaitServer], and
 // count keys with KEYS, because DBSIZE includes expired ones.
 //
+// Never skip inside a plain synctest.Test, which then reports a pass. Use [Bubble].
+//
 // The virtual clock advances only when all goroutines are durably blocked. A test
 // hangs if it spins without sleeping, or waits for a mutex whose holder waits for a
 // reply.
@@ -45,6 +54,11 @@
 // CHECK failed" (https://go.dev/issue/78156). That is not a report of a data race. It
 // happens if two threads run timers of one bubble that are already due, as a deadline that
 // has passed is. tests/multilock/race_test.go shows how a package avoids it.
+//
+// # Hooks and engines
+//
+// [Hook] and [Around] build a go-redis hook. Package engines builds an engine without a
+// Client.
 //
 // # Shutdown
 //

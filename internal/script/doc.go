@@ -22,6 +22,30 @@
 // may therefore have variants that execute several operations in one pass, such as the
 // acquires of a multi lock or the releases of many callers.
 //
+// # Writing a script
+//
+// Each .lua file is one operation, documents its KEYS, ARGV and reply, and runs standalone
+// unless it is a wrapper:
+//
+//	redis-cli --eval rlock/acquire.lua orders , 30000 me:1 0
+//
+// It follows these rules:
+//
+//   - It is idempotent, unless it is sent only once, as force.lua is. It validates its
+//     arguments before writing, and never returns nil on success.
+//   - Its own error messages are in permanentReplies (replies.go), unless they follow an
+//     acquire. Any other error counts as an unknown outcome.
+//   - While its slot migrates, it fails on a key that is not declared or that it has just
+//     emptied. A retry must be able to finish the work.
+//   - It derives key names only from KEYS, because a hook may prefix them. KEYS[1] is the
+//     lock's key, because proxies route by it.
+//   - It has no long brackets, because the combined program strips comments line by line.
+//   - It reads KEYS and ARGV only by index (no #ARGV or unpack), is passed every argument
+//     that it reads, and has no variables K or A. The combined program rewrites KEYS[1] to
+//     KEYS[K + 1], without adding parentheses.
+//   - A batch variant such as rlock/acquire_all.lua is equivalent to the single operations.
+//     TestBatchScriptsAreEquivalentToSingleOperations compares them.
+//
 // # Wrappers
 //
 // A wrapper is a script that calls another one, so it runs only in the combined program.
@@ -102,6 +126,9 @@
 //	topology_evidence.go  when to probe for batching
 //	topology_route.go     when to probe for confirmation
 //
+// A new rule is a method of Topology. If it depends on a fact about the server, the probe
+// records that fact.
+//
 // Finding a proxy or a cluster is permanent. Finding a single server holds only for the
 // key prefixes that were probed. Batching relies on that for two minutes, and probes
 // again in the background. Confirmation has to wait for its probe, so it repeats it only
@@ -168,5 +195,7 @@
 //     the operations separately.
 //
 // All other errors are returned to the caller, for each operation. [ClassOf] reports
-// whether the operation may have been executed.
+// whether the operation may have been executed. It is the only classification, and treats
+// an unlisted error as an unknown outcome. Add a server error to a list in replies.go, with
+// a test that provokes it on a real server, and an error of go-redis to errors.go.
 package script

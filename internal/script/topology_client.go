@@ -89,6 +89,11 @@ func PipelineLimits(rdb redis.UniversalClient) (readTimeout time.Duration, poolS
 //   - The result of Client.Conn panics if it has to authenticate a new connection, which
 //     then never returns to the pool.
 //   - Every closed pub/sub connection stays in memory, with its buffers.
+//
+// Commands are therefore resent through the pool, as on a cluster. A duplicate may then get a
+// dead connection and need another attempt, especially with PoolFIFO. Pub/sub connections
+// stay open between waits, with about one PING a second. If a DNS name moves while the client
+// is idle, waiters can wake up to 5 s late until the old server closes the connection.
 func HasStreamingLeaks(rdb redis.UniversalClient) bool {
 	if v := redis.Version(); !strings.HasPrefix(v, "9.22.") && !strings.HasPrefix(v, "9.23.") {
 		return false

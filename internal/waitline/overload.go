@@ -12,7 +12,11 @@ import (
 // have been wasted. The rule in order.go therefore starts when turns in the order of arrival
 // keep being wasted. The timeouts that it causes do not show that the overload continues, so
 // it covers only the waiters that join before a certain time. If the turns of later ones are
-// wasted too, it applies again, for as long as the overload has already lasted.
+// wasted too, it applies again, for as long as the overload has already lasted. With the limit
+// overloadMemory, the order is back to normal within 17 timeouts after the overload.
+//
+// A waiter that outlasts the expected timeout by an eighth regains its place (isOutlived).
+// Testing whether cancellations are timeouts (verdict) prolongs a few waits by as much.
 type overload struct {
 	timeout       time.Duration // the age at which requests are expected to end
 	learned       time.Time     // when timeout was last set

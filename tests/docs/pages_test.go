@@ -210,6 +210,27 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 	}
 }
 
+// The design's table of waiting rules names a test for each rule.
+func TestTheTestsOfTheWaitingRulesExist(t *testing.T) {
+	files, err := filepath.Glob("tests/*/*_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var source strings.Builder
+	for _, file := range files {
+		source.WriteString(readFile(t, file))
+	}
+	rows := regexp.MustCompile("(?m)`(Test\\w+)` \\|$").FindAllStringSubmatch(readFile(t, "docs/internals/design.md"), -1)
+	if len(rows) == 0 {
+		t.Error("got no rule with a test, want several")
+	}
+	for _, row := range rows {
+		if !strings.Contains(source.String(), "func "+row[1]+"(") {
+			t.Errorf("got no test %s in tests, want the one that the design names", row[1])
+		}
+	}
+}
+
 // The manual describes the present. Only the list of stored formats and the upgrade steps
 // name commits.
 func TestTheManualNamesNoCommits(t *testing.T) {
