@@ -32,7 +32,7 @@ func newCollection(members []*member) collection {
 }
 
 // collect acquires the missing members in order. blocker has just been found busy. If the
-// call backs off, collect returns with only the member that blocked it.
+// call backs off, it holds only the member that blocked it when collect returns.
 //
 // It tries a run of members at once, and waits only for a busy one. The limit for a run grows
 // with each free member, and shrinks by an eighth of a run that fails. The total work is thus

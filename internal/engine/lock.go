@@ -74,7 +74,8 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 	}
 	defer a.end() // also runs if the caller's tracer or ctx panics
 	var h *holding.Hold
-	for err = a.prepare(); h == nil && err == nil; outer = nil {
+	err = a.prepare()
+	for h == nil && err == nil {
 		switch {
 		case outer != nil:
 			// reenter returns nil, nil if the owner has unlocked all of its holds. The
@@ -100,6 +101,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 				err = nil // the next iteration waits again
 			}
 		}
+		outer = nil
 	}
 	err = a.watch.Explain(err)
 	if a.backend.Tracer != nil {

@@ -36,7 +36,8 @@ func (a *acquisition) waitLeft() time.Duration {
 // mayStartQueue reports whether the head gets an entry even if its lock has no queue.
 func (w *localWaiter) mayStartQueue() bool { return !w.a.inBacklog() && !w.lacksSlot() }
 
-// lacksSlot reports whether the head is a standby for which the bound has no room.
+// lacksSlot reports whether the head is a standby for which the bound has no room. If there
+// is room, the head gets its slot.
 func (w *localWaiter) lacksSlot() bool {
 	return w.isStandby() && !w.a.engine.bound.Admit(&w.head().standing)
 }

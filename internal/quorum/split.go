@@ -76,7 +76,10 @@ func (a *Acquisition) breakTie(res Result) Result {
 			}
 		}
 		res.granted = nil
-		if retries >= retriesPerRank*rank || !group.Sleep(a.wait, splitPause) {
+		if retries >= retriesPerRank*rank {
+			break
+		}
+		if !group.Sleep(a.wait, splitPause) {
 			break
 		}
 		a.record(res)
