@@ -105,6 +105,7 @@ else
 	caught=$(($(wc -l <"$scratch/caught")))
 	echo "caught $caught of $started mutations in $SECONDS s"
 	cat "$scratch/failures" >&2
+	((started > 0)) || fail "no mutation matches $only"
 	((caught == started)) || exit 1
 fi
 [ ! -s "$scratch/failures" ]
