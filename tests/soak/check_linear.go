@@ -23,9 +23,12 @@ import (
 const (
 	segmentSize    = 40000       // operations that are checked together
 	minSegmentSize = 30          // a segment of this size is not split further
-	segmentTimeout = time.Second // ten times as long for the smallest segments
-	clockError     = 3 * ms      // Redis counts in milliseconds, and rounds down
-	endOfTime      = math.MaxInt64
+	segmentTimeout = time.Second // after which a segment is split
+	// lastTimeout applies to a segment that cannot be split. Exceeding it fails the run, so it
+	// allows for a busy machine.
+	lastTimeout = time.Minute
+	clockError  = 3 * ms // Redis counts in milliseconds, and rounds down
+	endOfTime   = math.MaxInt64
 	// maxCommandDelay is how late an unanswered operation can still be executed. No fault
 	// holds back a command or a server for longer.
 	maxCommandDelay = 5 * second
@@ -127,7 +130,7 @@ func (a *analysis) checkSegment(lock string, ops []event, from, to int) {
 	}
 	limit := segmentTimeout
 	if to-from <= minSegmentSize {
-		limit *= 10
+		limit = lastTimeout
 	}
 	result := decideFrom(initial, expiries, history, limit)
 	if result == porcupine.Unknown && to-from > minSegmentSize {
