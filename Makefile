@@ -20,7 +20,8 @@ NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest 
 # those in NO_RACE, and test-race runs those in SHORT_RACE, both with -short. test-race runs
 # every other package in full, except the one of test-deployments.
 NO_RACE = conformance failover
-SHORT_RACE = multilock quorum upgrade telemetry proxies options deadlock docs
+SHORT_RACE = quorum multilock progress holds telemetry upgrade ratelimiter fairlock proxies \
+	options deadlock docs
 FULL_RACE = $(filter-out $(addprefix %/tests/,$(NO_RACE) $(SHORT_RACE) deployments), \
 	$(shell $(GO) list ./tests/...))
 

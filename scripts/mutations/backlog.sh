@@ -26,7 +26,7 @@ mutate "bound: a standby loses every race" TestAStandbyThatKeepsLosingGetsASlotH
 	'limit = maxSlotsForLosers' ''
 mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFreedWithoutAMessage internal/advisory/lease.lua \
 	"redis.call('PTTL', KEYS[1])" 30000
-mutate "bound: refusals are not recorded" TestAServiceRecoversFromABacklog internal/engine/wait_bound.go \
+long=true mutate "bound: refusals are not recorded" TestAServiceRecoversFromABacklog internal/engine/wait_bound.go \
 	'RecordRefusal(key, delay)' 'RecordRefusal(key, 0*delay)'
 mutate "bound: long waits pause as briefly as short ones" TestLongWaitsPause internal/advisory/bound.go \
 	'max(waitLeft, shortWait)' shortWait

@@ -102,7 +102,7 @@ mutate "overload: a member's turn is not recorded" TestAnOverloadedLockCompletes
 	internal/holding/lifecycle.go "earlier(h, cause)" ""
 mutate "overload: a hold that ends at the deadline counts as completed" TestWastedTurnsAreRecognized \
 	internal/engine/wait_order.go "t.waited/64" "0"
-mutate "overload: completed turns earn no credit" TestAWorkerPoolHasAsFewTimeouts \
+long=true mutate "overload: completed turns earn no credit" TestAWorkerPoolHasAsFewTimeouts \
 	internal/waitline/order.go "o.credit++" ""
 mutate "overload: routine cancellations count as timeouts" TestOnlyWastedTurnsStartTheRule \
 	internal/waitline/overload.go "o.cancellations != areRoutine" "true"

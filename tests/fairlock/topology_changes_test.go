@@ -16,7 +16,6 @@ import (
 // The master is killed while one caller holds the lock and three wait. The hold either
 // survives or is reported as lost, and the waiters then acquire the lock one at a time.
 func TestAllWaitersAcquireAfterASentinelFailover(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	const lease = 3 * time.Second
 	sentinel := redistest.StartSentinel(t, 1)

@@ -30,7 +30,6 @@ func forEachContendedHold(t *testing.T, test func(z *contendedHold)) {
 			otherClients := 9 // a long queue is costly to simulate, so only two types have one
 			if kind != "plain" && kind != "write" {
 				otherClients = 1
-				redistest.Long(t)
 			}
 			z, open := &contendedHold{Env: fixture.New(t)}, fixture.Acquirers[kind]
 			ctx, cancel := context.WithCancel(t.Context())

@@ -17,6 +17,7 @@ import (
 // The hold stays valid, and renewals keep its TTL between about 20 s and the default
 // lease of 30 s. Unlock then deletes the key.
 func TestTheWatchdogKeepsAHoldForTenHours(t *testing.T) {
+	redistest.Long(t)
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		h := v.MustLock(v.NewLink())
 		for range 10 * 60 {

@@ -104,6 +104,7 @@ func (r *run) checkPool(seed uint64) {
 }
 
 func TestAWorkerPoolHasAsFewTimeoutsAsWithAFairLock(t *testing.T) {
+	redistest.Long(t) // TestAWorkerPoolRecoversFromTimeouts is quicker
 	t.Parallel()
 	for i := range max(*seeds/4, 2) {
 		seed := FirstPoolSeed + i

@@ -172,6 +172,7 @@ func (r *run) checkRecovery(report Report) {
 }
 
 func TestAServiceRecoversFromABacklog(t *testing.T) {
+	redistest.Long(t) // tests/waiting/backlog_test.go covers each rule
 	t.Parallel()
 	first, count := uint64(FirstServiceSeed), *seeds/4
 	if count == 0 {

@@ -28,6 +28,9 @@ func TestAContendedQuorumLockOutlivesTheServerThatOrdersIt(t *testing.T) {
 	} {
 		for wait, opts := range map[string][]holdfast.AcquireOption{"unlimited": nil, "200ms": {holdfast.WithWait(200 * ms)}} {
 			redistest.RunVirtual(t, name+" "+wait, func(t *testing.T) {
+				if (name == "paused") == (opts == nil) { // -short runs each fault with one wait
+					redistest.Long(t)
+				}
 				f := newLoadFixture(t, 3, ms)
 				defer f.Stop()
 				loops := f.StartContenders(4, groups.OpenQuorum, opts...)

@@ -113,7 +113,6 @@ func TestSaturatingClientsShareTheAllowance(t *testing.T) {
 }
 
 func TestNoClientStarvesIfThereAreMoreThanClaims(t *testing.T) {
-	redistest.Long(t)
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		const rate = 50
 		mustAcquire(z, z.Client.RateLimiter(name, rate, time.Second), rate)

@@ -206,7 +206,11 @@ func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
 		for _, entry := range []string{"a", "b"} { // clients behind the head are not subscribed
 			_, _ = v.Server.ZAdd(keys.AdvisoryQueue("orders"), 1e17, entry)
 		}
-		for hour, want := range []int{0, 1, 2} {
+		linesByHour := []int{0, 1, 2}
+		if testing.Short() {
+			linesByHour = linesByHour[:2]
+		}
+		for hour, want := range linesByHour {
 			if hour > 0 {
 				time.Sleep(time.Hour + time.Minute)
 			}
