@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 # A commit at which the two modules with large dependencies passed. After changing one of
 # them, you may advance it to a commit at which "make lint" has passed.
-passed=f55396e0
+passed=04aa4426
 modules=(. cmd/holdfast tests examples/tracing bench tests/interop tests/soak)
 for module in tests/dashboard examples/adapters; do
 	if [ $# = 0 ] || ! git diff --quiet $passed -- $module 2>/dev/null; then
