@@ -239,6 +239,11 @@ func TestDownFailsCallsUntilUp(t *testing.T) {
 			}
 		}
 		hold := must(f.ours.acquire(t.Context()))
+		if inBubble() {
+			// A quorum lock returns before its last member has replied. If Down failed that
+			// acquire, the peer would win the member, and take time to break an apparent tie.
+			synctest.Wait()
+		}
 		start := time.Now()
 		all(holdfasttest.Down)
 		wantError(t, "a peer's single attempt", f.theirs.tryOnce(t.Context()), holdfast.ErrUnavailable)
