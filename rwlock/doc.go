@@ -58,6 +58,9 @@
 // the hash is the longest lease of its holders. A hash without a mode is a plain lock,
 // and both sides wait for it.
 //
+// A release that leaves other readers lowers that TTL without a notification. If their
+// leases then expire, a waiting writer notices it only with its next periodic attempt.
+//
 // Only Redis knows the current readers, so a release cannot declare their lease keys. It
 // derives them from a declared key. A go-redis hook or a proxy may therefore add a fixed
 // prefix to all keys. If it rewrites keys so that they cannot be derived, with a suffix

@@ -36,6 +36,26 @@ func TestADeadReaderBlocksAWriterOnlyForItsOwnLease(t *testing.T) {
 	})
 }
 
+// The writer is already waiting when the reader with the longer lease unlocks. Nothing
+// notifies it of the shorter TTL, so it acquires with its next periodic attempt.
+func TestAWaitingWriterNoticesAShortenedTTLWithinFiveSeconds(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.NewReadWrite(t)
+		long := z.MustLock(z.Read, holdfast.WithLease(time.Minute))
+		z.MustLock(z.OtherRead, holdfast.WithLease(2200*time.Millisecond)) // never unlocked
+		from := time.Now()
+		w := z.StartSubscribedWaiter(z.OtherWrite)
+		time.Sleep(2100 * time.Millisecond)
+		z.MustUnlock(long)
+		z.Await(fixture.Timeout, "the writer has the lock", w.Done)
+		z.WantError("Lock", w.Err, nil)
+		if took := w.At.Sub(from); took < 2190*time.Millisecond || took > 7100*time.Millisecond {
+			t.Errorf("the writer: got the lock after %v, want 2.2s to 7.1s", took)
+		}
+	})
+}
+
 // Two readers have fixed leases of 500 ms and 2 s. The first is lost without affecting
 // the second, and a writer acquires when the second expires.
 func TestEachReadersLeaseExpiresIndependently(t *testing.T) {

@@ -12,6 +12,9 @@ import (
 // a queued writer lasts longer, but must be removed together with its entry.
 const writerMark = 2 * time.Second
 
+// writerPoll is the longest time between the attempts of a writer that waits for readers.
+const writerPoll = 3 * time.Second
+
 // maxStall is how long a lock with a waiter may stay free without an explanation.
 const maxStall = 200 * ms
 
@@ -216,7 +219,29 @@ func (a *analysis) busySpans(s lockSide, waits map[lockSide]map[string][]span) (
 			}
 		}
 	}
-	return slices.Concat(taken, a.orphanedGrants(s), a.frozenGrants(s))
+	return slices.Concat(taken, a.orphanedGrants(s), a.frozenGrants(s), a.unnoticedExpiries(s))
+}
+
+// unnoticedExpiries returns the times in which a writer may still expect the lease of a
+// reader that has unlocked. That release notifies no one if another reader remains, and
+// neither does the expiry of that other reader.
+func (a *analysis) unnoticedExpiries(s lockSide) (taken []span) {
+	if s.reads {
+		return nil
+	}
+	holds := a.holdsOf(s.lock)
+	for _, expired := range holds {
+		if !expired.Reads || expired.lost == 0 && !expired.killed {
+			continue
+		}
+		expiry := a.leaseExpiry(expired)
+		for _, h := range holds {
+			if h.Reads && h.err == "" && !h.killed && expired.Time < h.end && h.unlock < expiry {
+				taken = append(taken, span{h.end, min(a.leaseExpiry(h), h.end+int64(writerPoll))})
+			}
+		}
+	}
+	return taken
 }
 
 // leaseExpiry returns the time by which a hold's last lease has certainly expired.

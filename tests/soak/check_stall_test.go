@@ -186,3 +186,25 @@ func TestALateSuccessorOfAKilledLeaderIsReported(t *testing.T) {
 		}
 	}
 }
+
+// Readers hold the lock from 2 ms with leases of 1 s and 15 s, and the second unlocks at
+// 500 ms. Only the expiry of the first explains that a writer waits for its next attempt.
+func TestTheExpiryOfTheLastReaderExplainsOnePollOfAWriter(t *testing.T) {
+	for _, c := range []struct {
+		expires  bool
+		acquired int64
+		checks   []string
+	}{{true, 3400, nil}, {true, 3800, []string{checkStall}}, {false, 3400, []string{checkStall}}} {
+		var h testHistory
+		h.rwHold(true, "long", "", 1, 2, 500, 500)
+		for i := range h.events {
+			h.events[i].Lease = 15 * second
+		}
+		h.rwHold(true, "short", "", 1, 2, 900, 995)
+		if c.expires {
+			h.events = append(h.events, event{Kind: kindLost, Lock: "a", Hold: "short", Owner: "short", Time: 991 * ms})
+		}
+		h.rwHold(false, "writer", "", 10, c.acquired, 900, c.acquired+2)
+		h.want(t, c.checks...)
+	}
+}
