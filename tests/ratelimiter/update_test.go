@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -124,6 +125,7 @@ func TestARollingDeploymentStaysWithinTheLargerRate(t *testing.T) {
 		interval time.Duration
 	}
 	const overlap, window = 12 * time.Second, 4 * time.Second
+	const runaway = 1000 // permits; a limiter that never refuses would make the test time out
 	for _, c := range []struct {
 		old, next quota
 		limit     int // in any window
@@ -137,6 +139,7 @@ func TestARollingDeploymentStaysWithinTheLargerRate(t *testing.T) {
 		t.Run(fmt.Sprint(c.old, c.next), func(t *testing.T) {
 			fixture.InVirtualTime(t, func(z *fixture.Env) {
 				load := newLoad(z)
+				var total atomic.Int32
 				for i, q := range []quota{c.old, c.next} {
 					l := updating(z.DirectClient(), q.rate, q.interval)
 					for _, wait := range []time.Duration{0, 300 * time.Millisecond} {
@@ -144,8 +147,10 @@ func TestARollingDeploymentStaysWithinTheLargerRate(t *testing.T) {
 							if time.Sleep(97 * time.Millisecond); i == 0 && time.Since(load.began) > overlap {
 								return 0
 							}
-							for l.TryAcquire(ctx, 1, wait) == nil && (i == 1 || time.Since(load.began) < overlap) {
+							for total.Load() < runaway && l.TryAcquire(ctx, 1, wait) == nil &&
+								(i == 1 || time.Since(load.began) < overlap) {
 								load.record("", 1)
+								total.Add(1)
 							}
 							return 0
 						})
