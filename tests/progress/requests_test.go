@@ -107,7 +107,7 @@ func TestAnOverloadedLockCompletesAsManyRequestsAsPolling(t *testing.T) {
 func TestWastedTurnsAreRecognized(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*scenario){
-		"every attempt is canceled": func(s *scenario) { s.clients, s.load, s.roundTrip = 1, 20, 20*time.Millisecond },
+		"every attempt is canceled": func(s *scenario) { s.clients, s.load, s.roundTrip = 1, 20, 40*time.Millisecond },
 		"callers also cancel":       func(s *scenario) { s.cancelAt = beforeUnlock },
 		"Lock gets a child context": func(s *scenario) { s.cancels, s.cancelAt = false, afterLock },
 		"quorum":                    func(s *scenario) { s.kind = groupKinds[4] },
@@ -147,23 +147,37 @@ func TestPatientCallersAreServedWhileRequestsTimeOut(t *testing.T) {
 	})
 }
 
+// Each caller cancels its context as soon as it has the lock. In a standing queue, all callers
+// do so at the same age, as if that were their timeout.
 func TestCallersStayInOrderUnlessRequestsTimeOut(t *testing.T) {
 	t.Parallel()
-	for name, wait := range map[string]time.Duration{"all acquire": time.Minute, "waits expire": time.Second} {
-		redistest.RunVirtual(t, name, func(t *testing.T) {
+	for _, row := range []struct {
+		name         string
+		wait         time.Duration
+		callsPerHold time.Duration
+		firstHold    time.Duration // in addition to the usual hold
+	}{
+		{"all acquire", time.Minute, 3, 0},
+		{"waits expire", time.Second, 3, 0},
+		{"a standing queue", time.Minute, 1, 2 * time.Second},
+	} {
+		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			r := &run{T: t, scenario: requestScenario(kinds[0], 1, false)}
 			r.startServers(1)
 			r.start = time.Now()
 			var latest atomic.Int64
 			for i := range int64(100) {
-				r.at(time.Duration(i)*r.hold/3, func() {
-					ctx, cancel := context.WithTimeout(t.Context(), 2*wait)
-					h, err := r.fleet[0][0].RLock("orders").Lock(ctx, holdfast.WithWait(wait))
+				r.at(time.Duration(i)*r.hold/row.callsPerHold, func() {
+					ctx, cancel := context.WithTimeout(t.Context(), 2*row.wait)
+					h, err := r.fleet[0][0].RLock("orders").Lock(ctx, holdfast.WithWait(row.wait))
 					if cancel(); err != nil { // this context does not limit the work
 						return
 					}
 					if previous := latest.Swap(i); previous > i {
 						t.Errorf("got call %d after call %d, want the order of arrival", i, previous)
+					}
+					if i == 0 {
+						time.Sleep(row.firstHold)
 					}
 					time.Sleep(r.hold)
 					r.mustSucceed("Unlock", h.Unlock(t.Context()))
