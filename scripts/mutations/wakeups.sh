@@ -94,7 +94,9 @@ mutate "a half-open subscription is not replaced" TestAWaiterAcquiresAlthoughIts
 # Waking without a message.
 mutate "wait polls ever more slowly" TestWaitReturnsWithinASecondOfTheRelease cmd/holdfast/wait.go \
 	"pause = min(2*pause, maxPause)" "pause = min(2*pause, 60*maxPause)"
-mutate "no fallback poll" TestAWaiterAcquiresAlthoughItsSubscriptionIsUnresponsive internal/engine/wait_head.go \
+mutate "no fallback poll" TestAWaiterNoticesALockThatIsFreedWithoutANotification internal/engine/wait_head.go \
 	"limit = min(limit, backend.FallbackPollInterval)" ""
+mutate "a read release keeps the longest lease" TestAWaitingWriterNoticesAShortenedTTL rwlock/read_release.lua \
+	"redis.call('PEXPIRE', KEYS[1], longestLease)" ""
 mutate "a resting waiter ignores the lease" TestAWaiterAcquiresWhenACrashedHoldersLeaseExpires \
 	internal/engine/wait_advisory.go "w.enter(resting, status.Due)" "w.enter(resting, time.Hour)"

@@ -43,7 +43,9 @@ func TestAWaitingWriterNoticesAShortenedTTLWithinFiveSeconds(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewReadWrite(t)
 		long := z.MustLock(z.Read, holdfast.WithLease(time.Minute))
-		z.MustLock(z.OtherRead, holdfast.WithLease(2200*time.Millisecond)) // never unlocked
+		dead := z.DirectClient()
+		z.MustLock(dead.ReadWriteLock("orders").ReadLock(), holdfast.WithLease(2200*time.Millisecond))
+		z.WantError("Close", dead.Close(), nil) // leaves the hold in Redis, as a crash does
 		from := time.Now()
 		w := z.StartSubscribedWaiter(z.OtherWrite)
 		time.Sleep(2100 * time.Millisecond)

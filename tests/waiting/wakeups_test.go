@@ -97,8 +97,27 @@ func TestWaitersAcquireAlthoughPubSubConnectionsKeepDropping(t *testing.T) {
 	})
 }
 
+// The lock is deleted, so nothing is published although the subscription works. A waiter
+// in the advisory queue notices when it checks its entry, and any other with the fallback
+// poll.
+func TestAWaiterNoticesALockThatIsFreedWithoutANotification(t *testing.T) {
+	t.Parallel()
+	for name, rule := range map[string]string{"in the queue": "+@sortedset", "without the queue": "-@sortedset"} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			z.Exec("ACL", "SETUSER", "locker", "on", ">secret", "allkeys", "allchannels", "+@all", rule)
+			rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "secret" })
+			z.MustLock(z.Other, holdfast.WithLease(time.Minute))
+			w := fixture.StartWaiter(z.Ctx(), z.NewClient(rdb).RLock("orders"))
+			time.Sleep(time.Second)
+			z.Exec("DEL", "orders")
+			z.AwaitAndUnlock(5*time.Second, w)
+		})
+	}
+}
+
 // The pub/sub connection stays open but delivers nothing. If a new connection works, the
-// client reconnects before the fallback poll is due. Otherwise that poll acquires.
+// client reconnects before the fallback poll is due. Otherwise the waiter polls.
 func TestAWaiterAcquiresAlthoughItsSubscriptionIsUnresponsive(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
