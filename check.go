@@ -145,6 +145,7 @@ func (c *Client) Check(ctx context.Context) error {
 	for _, warning := range report.warnings {
 		c.engine.LogAdvice(string(warning.Kind), warning.Server, warning.Err)
 	}
+	c.engine.Backend.Relay.FlushLogs(ctx, time.Second) // a program may exit if Check fails
 	if findings := slices.Concat(report.failures, report.unacknowledged); len(findings) > 0 {
 		return fmt.Errorf("check: %w", findings)
 	}

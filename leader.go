@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -56,6 +57,12 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 	case group.IsShared(lock):
 		return fmt.Errorf("lead %q: holdfast: a read lock is not exclusive, so every candidate would lead", abridge.Name(lock.Name()))
 	}
+	logger := group.LoggerOf(lock)
+	if logger == nil { // the application's own Lock, so no Close waits for the messages
+		own := new(relay.Relay)
+		logger = own.Logger(nil)
+		defer own.FlushLogs(context.Background(), 100*time.Millisecond)
+	}
 	// The election may repeat every second for days, so only the first one joins the trace of
 	// ctx. Each later one starts its own.
 	withoutSpan := trace.ContextWithSpanContext(ctx, trace.SpanContext{})
@@ -73,7 +80,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 			return err
 		}
 		if err != nil && (hold != nil || ctx.Err() == nil) {
-			group.Warn(lock, "leader election or leader function failed", "lock", abridge.Name(lock.Name()), "error", err)
+			logger.Warn("holdfast: leader election or leader function failed", "lock", abridge.Name(lock.Name()), "error", err)
 		}
 		pause := time.NewTimer(reelectionDelay)
 		select {

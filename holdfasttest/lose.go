@@ -2,6 +2,7 @@ package holdfasttest
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -43,6 +44,20 @@ func Lose(t testing.TB, lock Target) {
 	}
 	if !lost {
 		t.Fatalf("holdfasttest.Lose: no client holds %q", lock.Name())
+	}
+	flushTelemetry(slices.Concat(parts...))
+}
+
+// flushTelemetry waits for the clients of the members' servers to log and record a loss, so
+// that a test can inspect the result as soon as Lose returns.
+func flushTelemetry(members []member) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	for _, value := range clients.Range {
+		c := value.(*testClient)
+		if slices.ContainsFunc(members, func(m member) bool { return m.server == c.server }) {
+			c.backend.Relay.Flush(ctx)
+		}
 	}
 }
 

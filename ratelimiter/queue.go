@@ -249,19 +249,32 @@ func (q *queue) await(ctx context.Context, c *caller, timeout <-chan time.Time, 
 // giveUp removes a caller whose context, timeout or client has ended, and returns its
 // result. A result that has arrived in the meantime wins.
 func (q *queue) giveUp(ctx context.Context, c *caller) error {
+	f, left := q.leave(c)
+	if !left {
+		return <-c.result
+	}
+	// ctx may block, so it is not called under the mutex.
+	if f.Busy != nil {
+		f.Busy = backend.WithContextError(ctx, f.Busy)
+	}
+	return q.engine.Backend.FinalError(ctx, f)
+}
+
+// leave removes c and returns why it was not served. left is false if c already has a result.
+func (q *queue) leave(c *caller) (f backend.Failure, left bool) {
 	q.client.mu.Lock()
 	defer q.client.mu.Unlock()
 	if c.left {
-		return <-c.result
+		return f, false
 	}
 	q.signal() // the remaining callers may need fewer permits
 	q.finish(c, nil)
 	if q.head() == nil && q.stopBackoff != nil {
 		q.stopBackoff()
 	}
-	f := backend.Failure{Err: q.lastErr, Confirmed: true}
+	f = backend.Failure{Err: q.lastErr, Confirmed: true}
 	if q.lastErr == nil && c.reviewed && backend.IsRecent(q.forecast.received) {
-		f.Busy = backend.WithContextError(ctx, q.refusal(q.demand+c.n, time.Now()))
+		f.Busy = q.refusal(q.demand+c.n, time.Now())
 	}
-	return q.engine.Backend.FinalError(ctx, f)
+	return f, true
 }

@@ -13,6 +13,7 @@ type attrKey struct {
 	subject
 	outcome, errType string
 	lossReason       LossReason
+	server           string
 }
 
 // A subject identifies a lock in metrics. Its name may stand for many locks.
@@ -30,12 +31,6 @@ func (i *instruments) lockAttrs(lock subject) []metric.AddOption {
 // and, for failures, an error type.
 func (i *instruments) outcomeAttrs(lock subject, outcome, errType string) []metric.RecordOption {
 	return i.attrs.get(attrKey{subject: lock, outcome: outcome, errType: errType}).record[:]
-}
-
-// renewalAttrs returns the attributes of holdfast.renewals. They include no lock name,
-// because one batch renews many locks.
-func (i *instruments) renewalAttrs(outcome string) []metric.AddOption {
-	return i.attrs.get(attrKey{outcome: outcome}).add[:]
 }
 
 // An attrSet is an immutable attribute set. It is stored as the variadic arguments of Add
@@ -81,6 +76,9 @@ func (k attrKey) option() metric.MeasurementOption {
 	}
 	if k.lossReason != "" {
 		all = append(all, AttrLossReason.String(string(k.lossReason)))
+	}
+	if k.server != "" {
+		all = append(all, AttrServer.String(k.server))
 	}
 	if k.election {
 		all = append(all, AttrElection.Bool(true))

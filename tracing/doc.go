@@ -74,6 +74,15 @@
 // the others when the client is created. Otherwise a series would first appear with the
 // value 1, and an alert on its increase would miss the first failure.
 //
+// # Blocked providers
+//
+// A call records its own span and measurements, and Unlock also those of its hold. A slow
+// provider, such as one with a synchronous exporter, therefore delays that call. Everything
+// else goes through a queue: renewals, subscriptions, waits for replicas, quorum failures, and
+// the end of a hold that was lost, has expired or was closed. Such a span keeps its true end
+// time. If a queue has 1,000 entries and is 5 s behind, it drops further spans and durations,
+// but no additions to counters and gauges.
+//
 // # Panics
 //
 // A panic in a provider reaches the caller of Lock, Unlock or Wait, which first cleans

@@ -89,6 +89,8 @@ func (h Hold) SpanContext() trace.SpanContext {
 
 // End ends the span and records its duration. outcome is [Unlocked], [Lost], [Expired]
 // or [Closed]. End is safe for concurrent use, and only the first call has an effect.
+//
+// With a relay, it waits for the providers only if the outcome is Unlocked.
 func (h Hold) End(outcome string) {
 	if outcome == Expired {
 		h.end(outcome, LossLeaseExpired, "")
@@ -106,8 +108,22 @@ func (h Hold) end(outcome string, reason LossReason, statusSuffix string) {
 	if s == nil || s.ended.Swap(true) {
 		return
 	}
+	t, now := s.tracer, time.Now()
+	if t.relay == nil || outcome == Unlocked {
+		s.recordEnd(outcome, reason, now)
+		s.endSpan(outcome, reason, statusSuffix)
+		return
+	}
+	if t.metrics != nil && !t.measureLater(func() { s.recordEnd(outcome, reason, now) }) {
+		s.countEndLater(outcome, reason)
+	}
+	if t.spans != nil {
+		t.relay.Spans.Add(func() { s.endSpan(outcome, reason, statusSuffix, trace.WithTimestamp(now)) })
+	}
+}
+
+func (s *holdSpan) endSpan(outcome string, reason LossReason, statusSuffix string, options ...trace.SpanEndOption) {
 	defer s.tracer.recoverPanic()
-	s.recordEnd(outcome, reason, time.Since(s.start))
 	if s.span.IsRecording() {
 		s.span.SetAttributes(AttrOutcome.String(outcome))
 	}
@@ -118,16 +134,32 @@ func (h Hold) end(outcome string, reason LossReason, statusSuffix string) {
 		s.span.SetAttributes(AttrErrorType.String(errorLost))
 		s.span.SetStatus(codes.Error, "hold lost"+strings.ToValidUTF8(statusSuffix, "\uFFFD"))
 	}
-	s.span.End()
+	s.span.End(options...)
 }
 
 // CountLost adds the hold to holdfast.lost. It is for a hold that ended as [Expired], if it
 // turns out later that the program still relied on it.
 func (h Hold) CountLost() {
-	if s := h.s; s != nil && s.tracer.metrics != nil {
-		defer s.tracer.recoverPanic()
-		s.countLost(LossLeaseExpired)
+	if h.s != nil {
+		h.s.countLostLater(LossLeaseExpired)
 	}
+}
+
+// countEndLater is the part of recordEnd that must not be dropped if the meter is blocked.
+func (s *holdSpan) countEndLater(outcome string, reason LossReason) {
+	if outcome == Lost {
+		s.countLostLater(reason)
+	}
+	s.tracer.addLater(MetricHeld, attrKey{subject: s.lock}, -1)
+	if s.permits > 0 {
+		s.tracer.addLater(MetricPermits, attrKey{subject: s.lock}, -int64(s.permits))
+	}
+}
+
+// countLostLater is countLost without waiting for the meter, and without an exemplar.
+func (s *holdSpan) countLostLater(reason LossReason) {
+	s.tracer.addLater(MetricLost, attrKey{subject: s.lock}, 1)
+	s.tracer.addLater(MetricLostByReason, attrKey{lossReason: reason}, 1)
 }
 
 // countLost counts a loss by lock and by reason. These are separate metrics, because each
@@ -142,11 +174,12 @@ func (i *instruments) countLosses(ctx context.Context, reason LossReason, n int6
 	i.lostByReason.Add(ctx, n, i.attrs.get(attrKey{lossReason: reason}).add[:]...)
 }
 
-func (s *holdSpan) recordEnd(outcome string, reason LossReason, held time.Duration) {
+func (s *holdSpan) recordEnd(outcome string, reason LossReason, now time.Time) {
 	m := s.tracer.metrics
 	if m == nil {
 		return
 	}
+	defer s.tracer.recoverPanic()
 	ctx, ended := s.context(), attrKey{subject: s.lock, outcome: outcome, lossReason: reason}
 	if outcome == Lost {
 		ended.errType = errorLost
@@ -156,7 +189,7 @@ func (s *holdSpan) recordEnd(outcome string, reason LossReason, held time.Durati
 	if s.permits > 0 {
 		m.permits.Add(ctx, -int64(s.permits), m.lockAttrs(s.lock)...)
 	}
-	m.holdDuration.Record(ctx, held.Seconds(), m.attrs.get(ended).record[:]...)
+	m.holdDuration.Record(ctx, now.Sub(s.start).Seconds(), m.attrs.get(ended).record[:]...)
 }
 
 // context returns the context for measurements. It carries a sampled span, for exemplars,

@@ -35,6 +35,9 @@ type instruments struct {
 	rateLimitWait    metric.Float64Histogram
 	rateLimitPermits metric.Int64Counter
 
+	counters map[string]counter // those that Tracer.addLater supports, by name
+	pending  pendingSums
+
 	attrs attrCache
 	names nameSet
 }
@@ -80,6 +83,10 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 		metric.WithDescription("Number of holds that were lost, by reason."))
 	i.quorumFailures, errs[15] = m.Int64Counter(MetricQuorumFailures, metric.WithUnit("{request}"),
 		metric.WithDescription("Number of acquires that failed on one server of a quorum lock."))
+	i.counters = map[string]counter{
+		MetricRenewals: i.renewals, MetricSubscriptions: i.subscriptions, MetricQuorumFailures: i.quorumFailures,
+		MetricHeld: i.held, MetricPermits: i.permits, MetricLost: i.lost, MetricLostByReason: i.lostByReason,
+	}
 	return i, errors.Join(errs[:]...)
 }
 

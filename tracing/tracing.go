@@ -9,6 +9,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfast-go/holdfast/internal/relay"
 )
 
 // Tracer is not for applications. It emits spans and metrics. A nil *Tracer is valid and
@@ -16,6 +18,7 @@ import (
 type Tracer struct {
 	spans   trace.Tracer // nil if spans are disabled
 	metrics *instruments // nil if metrics are disabled
+	relay   *relay.Relay // set by WithRelay; may be nil
 
 	// Pointers keep Tracer comparable.
 	metricName *func(name string) string // nil if metrics use the full name, up to a limit
@@ -94,10 +97,7 @@ func (t *Tracer) Renewal(outcome string) { t.Renewals(outcome, 1) }
 
 // Renewals counts n renewals with the same outcome.
 func (t *Tracer) Renewals(outcome string, n int64) {
-	if t != nil && t.metrics != nil {
-		defer t.recoverPanic()
-		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewalAttrs(outcome)...)
-	}
+	t.addLater(MetricRenewals, attrKey{outcome: outcome}, n) // one batch renews many names
 }
 
 // ReplicaWait records how long a batch waited for replicas.
@@ -105,29 +105,23 @@ func (t *Tracer) ReplicaWait(waited time.Duration, acknowledged bool) {
 	if t == nil || t.metrics == nil {
 		return
 	}
-	defer t.recoverPanic()
 	outcome := Unacknowledged
 	if acknowledged {
 		outcome = Acknowledged
 	}
-	t.metrics.replicaWait.Record(context.Background(), waited.Seconds(), t.metrics.outcomeAttrs(subject{}, outcome, "")...)
+	t.measureLater(func() {
+		defer t.recoverPanic()
+		t.metrics.replicaWait.Record(context.Background(), waited.Seconds(), t.metrics.outcomeAttrs(subject{}, outcome, "")...)
+	})
 }
 
 // QuorumFailures counts n acquires that failed on one server of a quorum lock.
 func (t *Tracer) QuorumFailures(server string, n int64) {
-	if t != nil && t.metrics != nil {
-		defer t.recoverPanic()
-		t.metrics.quorumFailures.Add(context.Background(), n, metric.WithAttributes(AttrServer.String(server)))
-	}
+	t.addLater(MetricQuorumFailures, attrKey{server: server}, n)
 }
 
 // Subscriptions adds delta, which may be negative, to the number of subscribed channels.
-func (t *Tracer) Subscriptions(delta int) {
-	if t != nil && t.metrics != nil {
-		defer t.recoverPanic()
-		t.metrics.subscriptions.Add(context.Background(), int64(delta))
-	}
-}
+func (t *Tracer) Subscriptions(delta int) { t.addLater(MetricSubscriptions, attrKey{}, int64(delta)) }
 
 // attrName returns the lock.name attribute. A name may contain any bytes, so invalid
 // UTF-8 is replaced. Exporters would otherwise reject the whole batch that contains it.

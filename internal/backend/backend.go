@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/pubsub"
@@ -18,8 +20,8 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Config holds the dependencies and settings of a Backend. Every field except Tracer is
-// required. A nil Tracer disables tracing.
+// Config holds the dependencies and settings of a Backend. Every field except Tracer and
+// Relay is required. A nil Tracer disables tracing.
 type Config struct {
 	Redis           redis.UniversalClient
 	Program         *script.Program
@@ -28,6 +30,7 @@ type Config struct {
 	Retry           func() backoff.BackOff
 	Tracer          *tracing.Tracer
 	Logger          *slog.Logger
+	Relay           *relay.Relay // the one that Tracer and Logger use
 }
 
 // A Backend holds the state that the locks of one client share. It is safe for concurrent
@@ -69,6 +72,7 @@ type Backend struct {
 
 // New returns a Backend. It does not contact Redis.
 func New(config Config) *Backend {
+	config.Relay = cmp.Or(config.Relay, new(relay.Relay))
 	running, cancel := context.WithCancel(context.Background())
 	sender := script.NewSender(config.Redis, config.Program)
 	sender.Configure(unsampledContext, config.SenderOptions)
@@ -143,64 +147,6 @@ func (b *Backend) CheckLease(lease time.Duration) error {
 			locking.ErrInvalidDuration, delay, lease)
 	}
 	return nil
-}
-
-// closeTimeout limits how long Close waits for background operations, such as rollbacks
-// and releases.
-const closeTimeout = 3 * time.Second
-
-// Close wakes every waiter and ends every hold with ErrClosed. It does not release open
-// holds, because the work that they protect may still be running. Their keys remain until
-// their leases expire.
-//
-// The steps are, in order:
-//
-//  1. New calls are rejected.
-//  2. Waiting calls return, which may start rollbacks.
-//  3. The monitor and the failover watch stop, and open holds end.
-//  4. Background rollbacks and releases get closeTimeout to finish.
-//  5. Pub/sub, the watchdog and idle batch workers stop.
-func (b *Backend) Close() error {
-	b.mu.Lock()
-	if b.Running.Err() != nil {
-		b.mu.Unlock()
-		return nil
-	}
-	b.cancel()
-	b.mu.Unlock()
-	b.Calls.Wait() // every call selects on Closed
-	b.scans.close()
-	b.failovers.close()
-
-	open := 0
-	for _, l := range b.Watchdog.Leases() {
-		if o, ok := l.(holder); ok {
-			open += o.Close()
-		}
-	}
-	if open > 0 {
-		b.Warn("client closed with open holds; their locks remain held until their leases expire", "holds", open)
-	}
-	if !b.Background.wait(closeTimeout) {
-		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and other changes may not have been applied")
-	}
-	b.PubSub.Close()
-	b.ObserverPubSub.Close()
-	b.Watchdog.Close()
-	b.Sender.Close()
-	b.throttles.renewalFailed.close(b, true)
-	b.throttles.releaseFailed.close(b, true)
-	b.throttles.lost.close(b, true)
-	b.throttles.memberLost.close(b, true)
-	b.throttles.readRefused.close(b, false) // the observers have returned an error
-	return nil
-}
-
-// A holder is a watchdog lease that has holds. Every hold belongs to such a lease for its
-// whole lifetime, so Close finds all holds through the watchdog.
-type holder interface {
-	// Close ends the holds that have not been unlocked and returns their number.
-	Close() (open int)
 }
 
 // Sleep waits for the backoff delay d and reports whether the caller should retry. It

@@ -3,7 +3,8 @@
 // shutdown. It does not depend on any lock type. What kind of Redis client and server it
 // talks to is decided by [script.Topology].
 //
-//	backend.go       Backend, its construction and Close
+//	backend.go       Backend and its construction
+//	close.go         Close
 //	exec.go          Exec, which sends operations and handles lost replies
 //	exec_retry.go    the retry loop of calls that never wait for a lock
 //	at_most_once.go  operations with a receipt, and their retries in the background

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Warn logs a warning with the prefix "holdfast: ".
+// Warn logs a warning with the prefix "holdfast: ". It does not wait for the application's
+// logger; see package relay.
 func (b *Backend) Warn(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg, args...) }
 
 // inform is Warn for the level INFO.
@@ -60,15 +61,11 @@ const logInterval = 5 * time.Second
 
 func (t *logThrottle) log(b *Backend, msg string, args ...any) {
 	t.mu.Lock()
-	now := time.Now()
-	if t.deferred == nil && !now.Before(t.next) {
-		t.next = now.Add(logInterval)
-		t.mu.Unlock()
-		b.Warn(msg, args...) // outside the mutex, because the logger may be slow
-		return
-	}
 	defer t.mu.Unlock()
-	switch {
+	switch now := time.Now(); {
+	case t.deferred == nil && !now.Before(t.next):
+		t.next = now.Add(logInterval)
+		b.Warn(msg, args...)
 	case t.deferred != nil:
 		t.deferred = &logRecord{msg, args, t.deferred.skipped + 1}
 	case !t.closed:

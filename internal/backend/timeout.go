@@ -80,9 +80,9 @@ func doneUntilTick(ctx context.Context) <-chan struct{} {
 	return ctx.Done()
 }
 
-// Cancelable returns the result of call, or false as soon as ctx is done. It is for calls
-// of go-redis, which ignores ctx while it is blocked on a socket. call runs on its own
-// goroutine, which the Redis client's timeouts bound.
+// Cancelable returns the result of call, or false as soon as ctx is done. It is for code
+// that ignores ctx, as go-redis does while it is blocked on a socket. call runs on its own
+// goroutine until it returns.
 func Cancelable[T any](ctx context.Context, call func() T) (result T, finished bool) {
 	done := make(chan T, 1)
 	go func() { done <- call() }()

@@ -34,6 +34,8 @@ type acquisition struct {
 	waitCtx       context.Context    // done when ctx is done or the wait times out
 	cancelWait    func()             // cancels waitCtx; nil unless prepare derived it
 	shortWait     *backend.ShortWait // waitCtx or an ancestor, if the wait is short
+	done          <-chan struct{}    // ctx.Done, once it has joined the local wait queue
+	waitEnd       time.Time          // waitCtx.Deadline at that time, or zero
 	span          tracing.Acquire
 	watch         *Watch // set by prepare
 	trace         backend.CallTrace

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
@@ -57,7 +58,8 @@ func (w *localWaiter) watchWork(h *holding.Hold) {
 		allowed = deadline.Sub(acquired)
 	}
 	var endedAfter atomic.Int64 // 0 until the end of ctx has been noticed
-	stop := context.AfterFunc(w.a.ctx, func() { endedAfter.Store(int64(max(time.Since(acquired), 1))) })
+	// The watchdog may end the hold, and so call stop.
+	stop := context.AfterFunc(relay.Wrap(w.a.ctx), func() { endedAfter.Store(int64(max(time.Since(acquired), 1))) })
 	h.Watch(func(used bool) {
 		stop()
 		t := turnTimes{waited: waited, held: time.Since(acquired), allowed: allowed}

@@ -6,20 +6,21 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/relay"
 )
 
 // A holdContext is a context that carries a group hold and the owners of its members. The
 // owners are looked up on each call to Value instead of being copied, because members
 // join and leave a quorum hold, and some are still pending when the hold begins.
 type holdContext struct {
-	context.Context
+	relay.Context
 	hold  *Hold
 	outer holding.Carrier
 }
 
 // AttachOwner returns a copy of ctx that carries the hold and each member's owner.
 func (h *Hold) AttachOwner(ctx context.Context) context.Context {
-	return &holdContext{ctx, h, holding.CarrierOf(ctx)}
+	return &holdContext{relay.Wrap(ctx), h, holding.CarrierOf(ctx)}
 }
 
 // groupKey is the context key for the group holds that a context carries. The innermost
@@ -39,10 +40,10 @@ func HoldsFromContext(ctx context.Context) []*Hold {
 // lists of group holds and fenced owners, it appends to the parent's list.
 func (c *holdContext) Value(key any) any {
 	if key == (groupKey{}) {
-		return c.hold.appendGroups(slices.Clip(HoldsFromContext(c.Context)))
+		return c.hold.appendGroups(slices.Clip(HoldsFromContext(&c.Context)))
 	}
 	if key == (holding.FencedKey{}) {
-		return c.hold.appendFenced(holding.FencedOwners(c.Context))
+		return c.hold.appendFenced(holding.FencedOwners(&c.Context))
 	}
 	if key == (holding.CarrierKey{}) {
 		return c

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -106,7 +107,8 @@ func (g *Group) NewCall(
 	}
 	// Probes and other requests between attempts derive their contexts from wait. Their
 	// number has no limit, so they are not traced. Attempts get their span from Claim.Trace.
-	unsampled := backend.Unsampled(ctx)
+	// The batch worker that delivers a quorum's last reply may end the wait.
+	unsampled := backend.Unsampled(relay.Wrap(ctx))
 	short := backend.NewShortWait(unsampled, c.Options.Wait)
 	wait, endWait := waitContext(unsampled, short, c.Options, members)
 	if c.Claims, err = engine.NewClaims(ctx, wait, c.Options, members...); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // A Hold combines the holds of a group's members. It stays live while the required number
@@ -249,7 +250,7 @@ func (h *Hold) Context(parent context.Context) context.Context {
 	}
 	h.MarkInUse()
 	h.checkExpiry()
-	return h.life.Context(&h.mu, parent, h.AttachOwner(parent))
+	return h.life.Context(&h.mu, h.AttachOwner(parent))
 }
 
 // Extend extends the members' leases. It fails unless the required number of members is
@@ -347,54 +348,51 @@ func (h *Hold) recordExtension(until time.Time, extended []holding.MemberHold) {
 // Unlock releases every member, even if some fail, and batches the releases that can
 // share a call. After a loss, it releases only the members that stayed locked for the
 // rest of their lease or because a client was closed.
-func (h *Hold) Unlock(ctx context.Context) error {
+func (h *Hold) Unlock(ctx context.Context) (err error) {
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	lost := h.Err() // checks for expiry, which can end the hold and release members
 	if !h.life.BeginUnlock(&h.mu) {
 		return nil
 	}
-	finished := false
-	defer func() {
-		if !finished { // ctx or a tracer panicked; nothing else would release the members
-			h.End(holding.Unlocked)
-		}
+	var span tracing.Release
+	guard := holding.GuardUnlock(h.firstBackend(), func() error { return h.unlock(context.Background()) })
+	defer func() { // also runs if ctx or the tracer panics
+		guard.End()
 		h.life.EndUnlock(&h.mu)
+		span.End(err)
 	}()
-	tracer := h.group.Tracer
 	h.mu.Lock()
-	h.releasing = true
-	if lost == nil {
-		lost = h.life.Err // the hold may have ended since the call to Err
-	}
-	if h.isPart {
-		tracer = nil
-	}
+	isPart := h.isPart
 	h.mu.Unlock()
-	span := tracer.Release(ctx, h.group.Kind, h.Name(), h.owner)
-	err := h.unlock(span.Context(ctx), lost)
-	finished = true
-	if err != nil {
-		err = &locking.LockError{Op: "unlock", Name: h.Name(), Err: err}
+	if !isPart {
+		span = h.group.Tracer.Release(ctx, h.group.Kind, h.Name(), h.owner)
 	}
-	h.life.EndUnlock(&h.mu)
-	if err != nil {
+	ctx = holding.UnlockContext(span.Context(ctx))
+	if err = guard.Release(func() error { return h.unlock(ctx) }); err != nil {
 		h.MarkInUse()
+		return &locking.LockError{Op: "unlock", Name: h.Name(), Err: err}
 	}
-	span.End(err)
-	return err
+	return nil
+}
+
+// firstBackend returns the backend of the first member's client, which logs for the hold.
+func (h *Hold) firstBackend() *backend.Backend {
+	return engine.EngineOf(Members(h.group.Parts[0])[0]).Backend
 }
 
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
 func (h *Hold) LogUnconfirmedRelease(err error) {
-	engine.ResourceOf(Members(h.group.Parts[0])[0]).Backend.LogReleaseFailure(abridge.Name(h.Name()), err)
+	h.firstBackend().LogReleaseFailure(abridge.Name(h.Name()), err)
 }
 
-func (h *Hold) unlock(ctx context.Context, lost error) error {
+func (h *Hold) unlock(ctx context.Context) error {
+	h.checkExpiry() // which can end the hold and release members
 	h.mu.Lock()
+	h.releasing = true
 	members, unreleased := h.members, h.unreleased
 	h.mu.Unlock()
+	lost := h.life.Cause(&h.mu)
 	unanswered := h.CountUnanswered()
 	if errors.Is(lost, locking.ErrLost) {
 		// The other members were released when the hold ended.
@@ -431,7 +429,6 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	}
 	ended := h.life.End(cause)
 	h.mu.Unlock()
-	h.life.EndUnlock(&h.mu) // before notifyEnded, because a tracer may call Unlock again
 	if cause == locking.ErrLost {
 		h.logLoss(err)
 	}

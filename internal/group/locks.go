@@ -70,18 +70,17 @@ func IsShared(l locking.Lock) bool {
 	return single != nil && engine.ResourceOf(single).Sharing == holding.Shared
 }
 
-// Warn logs a warning with the logger of l's client or, for a group, of its first member's
-// client. If there is no such client, it uses the default logger.
-func Warn(l locking.Lock, message string, args ...any) {
+// LoggerOf returns the logger of l's client or, for a group, of its first member's client. It
+// returns nil if there is no such client.
+func LoggerOf(l locking.Lock) *slog.Logger {
 	single := Unwrap(l)
 	if g, _ := Of(l); g != nil && len(g.Parts) > 0 {
 		single = Members(g.Parts[0])[0]
 	}
-	if single == nil {
-		slog.Default().Warn("holdfast: "+message, args...)
-		return
+	if single == nil || engine.EngineOf(single) == nil {
+		return nil
 	}
-	single.Warn(message, args...)
+	return engine.EngineOf(single).Backend.Logger
 }
 
 // Of reports whether l is a multi or quorum lock, and returns its group. The group is nil

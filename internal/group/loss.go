@@ -37,8 +37,7 @@ func (h *Hold) logLoss(cause error) {
 	h.lossLogged = h.returned
 	h.mu.Unlock()
 	if due {
-		b := engine.EngineOf(Members(h.group.Parts[0])[0]).Backend
-		h.life.Loss.Log(b, abridge.Name(h.Name()), h.owner, h.site.String(), slog.Any("error", cause))
+		h.life.Loss.Log(h.firstBackend(), abridge.Name(h.Name()), h.owner, h.site.String(), slog.Any("error", cause))
 	}
 }
 

@@ -1,6 +1,5 @@
-// Package guard recovers from panics of the functions and the logger in a client's
-// options. The library calls them on its own goroutines, where the application could not
-// recover.
+// Package guard recovers from panics of the functions in a client's options. The library may
+// call them on its own goroutines, where the application could not recover.
 package guard
 
 import (

@@ -1,6 +1,10 @@
 package holding
 
-import "context"
+import (
+	"context"
+
+	"github.com/holdfast-go/holdfast/internal/relay"
+)
 
 // A Carrier is a context that adds owners to its parent. The carriers of a context form a
 // list, which can be read later without calling the application's contexts.
@@ -20,7 +24,7 @@ func CarrierOf(ctx context.Context) Carrier {
 
 // An ownerContext is a context that carries one owner.
 type ownerContext struct {
-	context.Context
+	relay.Context
 	owner *Owner
 	outer Carrier
 }

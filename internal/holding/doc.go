@@ -34,6 +34,7 @@
 // # Unlock
 //
 //	Hold.Unlock      the first call does the work; concurrent calls wait for it
+//	  UnlockGuard    releases the hold if the tracer or the context blocks or panics
 //	  handOff        passes the lock to a local waiter if it can (handoff.go); otherwise:
 //	  release.begin  reserves the owner and removes the hold from it
 //	  release.send   retries the release until Redis replies, for at most 3 seconds
@@ -140,6 +141,7 @@
 //
 // The watchdog drives renewals, rollbacks and the end of trust windows. It calls Owner
 // and rollback from its own goroutine and from the batch workers that deliver replies.
+// Those paths must not wait for the application's code; see package relay.
 // UnlockAll starts a goroutine for each lock that it must wait for or retry, and stops
 // them before it returns. Package engine documents the mutex order.
 package holding

@@ -36,8 +36,7 @@ func (h *Hold) handOff() bool {
 	if !allowed || !o.Resource.Client.WaitQueues.HandOff(o.Resource.QueueName, h) {
 		return false
 	}
-	h.lifecycle.EndUnlock(&o.mu)
-	h.lifecycle.NotifyEnded(&o.mu, h) // last, because a tracer may block or panic
+	h.lifecycle.NotifyEnded(&o.mu, h)
 	return true
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -113,7 +114,7 @@ func (h *Hold) Context(parent context.Context) context.Context {
 	if h.owner.EndCause() != nil {
 		h.MarkInUse()
 	}
-	return h.lifecycle.Context(&h.owner.mu, parent, h.AttachOwner(parent))
+	return h.lifecycle.Context(&h.owner.mu, h.AttachOwner(parent))
 }
 
 // AttachOwner returns a copy of ctx that carries the owner, so that acquiring the same
@@ -122,7 +123,7 @@ func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	if h.owner.FencingToken != 0 {
 		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(FencedOwners(ctx)))
 	}
-	return &ownerContext{ctx, h.owner, CarrierOf(ctx)}
+	return &ownerContext{relay.Wrap(ctx), h.owner, CarrierOf(ctx)}
 }
 
 // OnEnd registers the function of the hold's group to be called when the hold ends, or calls

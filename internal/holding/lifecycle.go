@@ -15,9 +15,10 @@ import (
 // an argument.
 //
 // A hold ends in two steps: End with the mutex held, then NotifyEnded without it, because
-// that runs user code. Another goroutine may call Cause between the two steps. Cause then
-// cancels the contexts itself before it returns the error, so the error, the channel and
-// the contexts always agree and no goroutine waits for another.
+// that may end other holds. Neither waits for the application's code. Another goroutine may
+// call Cause between the two steps. Cause then cancels the contexts itself before it returns
+// the error, so the error, the channel and the contexts always agree and no goroutine waits
+// for another.
 type Lifecycle struct {
 	Err  error // nil until the hold ends; guarded by the mutex
 	Loss *Loss // why it was lost, or nil; not written once Err matches ErrLost
@@ -70,13 +71,15 @@ func (l *Lifecycle) close() {
 
 // NotifyEnded cancels the contexts, ends the span and calls the OnEnd function. Call it
 // once, without holding the mutex.
+//
+// Ending the span of an unlocked hold waits for the exporter, so that is left to EndUnlock.
 func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
 	if l.hadContexts {
 		_ = l.Cause(mu)
 	}
 	if l.leftToExpire {
 		l.span.End(tracing.Expired)
-	} else if l.span != (tracing.Hold{}) {
+	} else if l.span != (tracing.Hold{}) && !errors.Is(l.Err, locking.ErrUnlocked) {
 		l.endSpan(l.span)
 	}
 	if l.onEnd != nil {
@@ -123,10 +126,10 @@ func (l *Lifecycle) Done(mu *sync.Mutex) <-chan struct{} {
 	return l.done
 }
 
-// Context returns a child of ctx that is also canceled when the hold ends. ctx must be
-// parent with added values.
-func (l *Lifecycle) Context(mu *sync.Mutex, parent, ctx context.Context) context.Context {
-	ctx, cancel := context.WithCancelCause(ctx)
+// Context returns a child of parent that is also canceled when the hold ends. Any goroutine
+// may end it, so parent must be based on a relay.Context.
+func (l *Lifecycle) Context(mu *sync.Mutex, parent context.Context) context.Context {
+	ctx, cancel := context.WithCancelCause(parent)
 	c, cause := l.register(mu, cancel)
 	if cause != nil {
 		cancel(cause)
@@ -231,16 +234,17 @@ func (l *Lifecycle) BeginUnlock(mu *sync.Mutex) bool {
 	return false
 }
 
-// EndUnlock marks the first Unlock as finished and wakes the others. It is idempotent.
+// EndUnlock marks the first Unlock as finished and wakes the others. It then ends the span if
+// the hold was unlocked. The tracer may block there, or call Unlock again.
 func (l *Lifecycle) EndUnlock(mu *sync.Mutex) {
-	// Fast path: no other Unlock is waiting.
-	if l.unlockState.CompareAndSwap(unlocking, unlocked) || l.unlockState.Load() != unlockingWithWaiters {
-		return
-	}
 	mu.Lock()
-	defer mu.Unlock()
-	if l.unlockState.CompareAndSwap(unlockingWithWaiters, unlocked) {
+	if l.unlockState.Swap(unlocked) == unlockingWithWaiters {
 		close(l.unlockDone)
+	}
+	cause, span := l.Err, l.span
+	mu.Unlock()
+	if errors.Is(cause, locking.ErrUnlocked) {
+		span.End(tracing.Unlocked)
 	}
 }
 

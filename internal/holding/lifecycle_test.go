@@ -24,7 +24,7 @@ func TestTheFirstContextCostsNoMoreThanAPlainOne(t *testing.T) {
 	)
 	got := testing.AllocsPerRun(100, func() {
 		l = Lifecycle{}
-		l.Context(&mu, parent, parent)
+		l.Context(&mu, parent)
 		l.End(locking.ErrUnlocked)
 		l.NotifyEnded(&mu, nil)
 	})
@@ -45,14 +45,14 @@ func TestALongHoldForgetsTheContextsOfFinishedParents(t *testing.T) {
 		)
 		for range 10 {
 			parent, cancel := context.WithCancel(t.Context())
-			l.Context(&mu, parent, parent)
+			l.Context(&mu, parent)
 			cancel()
 		}
 		synctest.Wait()
 		if n := len(l.contexts); n != 0 {
 			t.Errorf("got %d contexts besides the first, want 0", n)
 		}
-		last := l.Context(&mu, t.Context(), t.Context())
+		last := l.Context(&mu, t.Context())
 		l.End(locking.ErrLost)
 		l.NotifyEnded(&mu, nil)
 		if got := context.Cause(last); got != locking.ErrLost {

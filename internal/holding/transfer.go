@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unlock the owner's other holds first")
@@ -54,12 +55,15 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, mi
 			return "", 0, backend.WithContextError(ctx, backend.PublicError(backend.ErrNoReply))
 		}
 	}
-	defer h.lifecycle.EndUnlock(&o.mu)
-	if o.backend.Tracer != nil {
-		span := o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
-		ctx = span.Context(ctx)
-		defer func() { span.End(h.explain(err)) }()
-	}
+	var span tracing.Release
+	o.backend.Background.Add() // Close waits for the transfer
+	defer func() {
+		o.backend.Background.Remove()
+		h.lifecycle.EndUnlock(&o.mu)
+		span.End(h.explain(err))
+	}()
+	span = o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
+	ctx = span.Context(ctx)
 	// Stop at the end of the trust window: after it, another owner may have held the
 	// lock.
 	deadline := unlockDeadline{ctx: ctx, until: limit, needsTimeout: true}

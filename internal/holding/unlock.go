@@ -1,6 +1,7 @@
 package holding
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // Unlock waits for Redis until ctx's deadline, but at least minUnlockWait and at most
@@ -28,33 +30,25 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	if !h.lifecycle.BeginUnlock(&o.mu) {
 		return nil
 	}
-	returned := false
-	defer func() {
-		// If ctx or a tracer panicked, release the hold here, because no later Unlock
-		// will. A hold that was already handed off or released is no longer in o.holds,
-		// so inBackground sends nothing. A release would free the successor's lock, which
-		// has the same owner ID.
-		if !returned {
-			_ = (&release{h: h}).inBackground(Unlocked)
-		}
+	var span tracing.Release
+	guard := GuardUnlock(o.backend, func() error {
+		deadline := newUnlockDeadline(context.Background())
+		return h.unlock(&deadline)
+	})
+	defer func() { // also runs if ctx or the tracer panics
+		guard.End()
 		h.lifecycle.EndUnlock(&o.mu)
+		span.End(err)
 	}()
 	if o.backend.Tracer != nil {
-		span := o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
+		span = o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
 		ctx = span.Context(ctx)
 		if o.Resource.Weight > 0 {
 			span.Permits(o.Resource.Weight)
 		}
-		defer func() {
-			h.lifecycle.EndUnlock(&o.mu) // the tracer may call Unlock again
-			span.End(err)
-		}()
 	}
 	deadline := newUnlockDeadline(ctx)
-	err = h.unlock(&deadline)
-	returned = true
-	if err != nil {
-		h.lifecycle.EndUnlock(&o.mu) // the logger or meter may call Unlock again
+	if err = guard.Release(func() error { return h.unlock(&deadline) }); err != nil {
 		h.MarkInUse()
 		return h.LockError("unlock", backend.PublicError(err))
 	}
@@ -157,7 +151,6 @@ func (r *release) begin() (unreserved <-chan struct{}, err error) {
 	if !r.started {
 		if o.endCause == nil && !time.Now().Before(o.trustedUntil) { // the watchdog is late
 			o.mu.Unlock()
-			h.lifecycle.EndUnlock(&o.mu) // Lapsed calls the tracer, which may Unlock again
 			o.Lapsed()
 			o.mu.Lock()
 		}
@@ -211,15 +204,18 @@ func (r *release) removeHold() bool {
 	return true
 }
 
-func (r *release) op() script.Op {
+// op returns the release. It may briefly wait for the publish mode.
+func (r *release) op() script.Op { return r.opWith(r.h.owner.backend.PublishMode.ReleaseCommand) }
+
+func (r *release) opWith(publishCommand func() string) script.Op {
 	o := r.h.owner
 	switch {
 	case r.transferTarget != nil:
 		return o.KeepValue(o.Resource.PassOn(o.Resource.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, ""))
 	case r.hasMinHold && r.remaining == 0:
-		return o.finalOp(o.backend.PublishMode.ReleaseCommand())
+		return o.finalOp(publishCommand())
 	}
-	publish := o.backend.PublishMode.ReleaseCommand()
+	publish := publishCommand()
 	op := o.KeepValue(o.Resource.Driver.Release(o.Resource.Key, o.ID, r.remaining, publish))
 	if r.remaining == 0 {
 		return o.offerTurn(op, publish)
@@ -241,7 +237,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 	o := r.h.owner
 	// Resolving the publish mode may take time.
 	deadline.needsTimeout = deadline.needsTimeout || !o.backend.PublishMode.Resolved.Load()
-	var pauses backend.LazyBackOff
+	var pauses *backend.LazyBackOff // allocated after the first failure
 	// Backend.Exec has its own timeout, equal to maxUnlockWait.
 	ctx, cancel := deadline.ctx, context.CancelFunc(func() {})
 	if deadline.needsTimeout {
@@ -273,10 +269,21 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 			deadline.needsTimeout = true
 			ctx, cancel = deadline.withDeadline()
 		}
-		if !o.backend.Sleep(ctx, pauses.Next(o.backend.Retry), nil) {
+		pauses = cmp.Or(pauses, new(backend.LazyBackOff))
+		if !o.awaitRetry(ctx, pauses) {
 			return err
 		}
 	}
+}
+
+// awaitRetry pauses after a failed release, and reports whether to retry it. The policy is the
+// application's. If it blocks, the release must still end with ctx and pass to a rollback.
+func (o *Owner) awaitRetry(ctx context.Context, pauses *backend.LazyBackOff) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	pause, returned := backend.Cancelable(ctx, func() time.Duration { return pauses.Next(o.backend.Retry) })
+	return returned && o.backend.Sleep(ctx, pause, nil)
 }
 
 // isNotHeld reports whether a release did not find the owner.
@@ -395,7 +402,6 @@ func (r *release) end(err error) error {
 	o.unreserve()
 	o.mu.Unlock()
 
-	h.lifecycle.EndUnlock(&o.mu) // before NotifyEnded: the tracer may Unlock again
 	if ended {
 		if reason == Lost && !slices.ContainsFunc(others, (*Hold).logsLoss) {
 			h.logLoss() // a deferred Unlock usually drops its error
@@ -440,7 +446,6 @@ func (r *release) inBackground(reason EndReason) error {
 		others = o.end(reason, time.Now())
 	}
 	o.mu.Unlock()
-	h.lifecycle.EndUnlock(&o.mu)
 	if ended {
 		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
@@ -448,7 +453,8 @@ func (r *release) inBackground(reason EndReason) error {
 	if r.remaining > 0 {
 		o.StartRollback()
 	} else {
-		o.rollBackUnlessConfirmed(o.backend.Sender.Start(r.op()), 0)
+		// This may be the watchdog's goroutine, and a hook may be blocking the probe.
+		o.rollBackUnlessConfirmed(o.backend.Sender.Start(r.opWith(o.backend.PublishMode.Command)), 0)
 	}
 	if r.wasLost {
 		return locking.ErrLost

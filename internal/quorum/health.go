@@ -20,7 +20,7 @@ import (
 // reportVote reports the outcome of an acquire of g's member l, which no call returns as
 // long as a majority works. ctx limited the acquire, and sent is no later than its start.
 // call is its first send, or nil if that is unknown. err is nil if the member was granted
-// or busy. reportVote may call the user's logger and meter.
+// or busy.
 func reportVote(ctx context.Context, g *group.Group, l *engine.Lock, sent time.Time, call *script.Call, err error) {
 	b := engine.EngineOf(l).Backend
 	v := backend.QuorumVote{

@@ -145,7 +145,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 
 // joinOrRelease adds a member that was granted after its round was decided to h. It
 // releases the member if h is nil or refuses it. The round's mutex must not be held,
-// because Join can discover that the hold has ended and call the user's tracer.
+// because Join can discover that the hold has ended and run its callbacks.
 func joinOrRelease(h *group.Hold, v *vote) {
 	joined := h != nil && h.Join(v.Claim.Lock, v.Claim.Hold())
 	if h != nil {

@@ -156,9 +156,9 @@ func TestDetectionAndLinksNeedOnlyTheirDocumentedACLRule(t *testing.T) {
 		traced := clients(r.Options()...)
 		z.WantError("Check without detection", traced[0].Check(z.Ctx()), nil)
 		z.MustLock(traced[1].RLock("orders"))
-		before := log.Text.Len()
-		if links := z.BlockedSpan(r, traced[0].RLock("orders"), fixture.LinkDelay).Links(); len(links) > 0 || log.Text.Len() > before {
-			z.Errorf("without HKEYS: got links %v and the log %s, want neither", links, log.Text.String())
+		before := len(log.Text(z))
+		if links := z.BlockedSpan(r, traced[0].RLock("orders"), fixture.LinkDelay).Links(); len(links) > 0 || len(log.Text(z)) > before {
+			z.Errorf("without HKEYS: got links %v and the log %s, want neither", links, log.Text(z))
 		}
 
 		detecting := clients(fixture.WithDetection)

@@ -87,10 +87,7 @@ func (f *doFixture) denyScripts(on bool) {
 }
 
 func (f *doFixture) unconfirmedReleases() int64 {
-	var data metricdata.ResourceMetrics
-	if err := f.metrics.Collect(f.Context(), &data); err != nil {
-		f.Fatal(err)
-	}
+	data := fixture.Collect(f, f.metrics)
 	for _, m := range data.ScopeMetrics[0].Metrics {
 		if m.Name == tracing.MetricUnconfirmedReleases {
 			return m.Data.(metricdata.Sum[int64]).DataPoints[0].Value

@@ -156,6 +156,7 @@ func TestLeadLogsTheErrorOfTheLeaderFunction(t *testing.T) {
 			cancel()
 			return errors.New("no reports today")
 		}), nil)
+		fixture.FlushTelemetry(t)
 		select {
 		case line := <-lines:
 			const want = "holdfast: leader election or leader function failed lock=multi(orders, stock) error=no reports today"
@@ -193,6 +194,7 @@ func TestLeadDoesNotLogACleanShutdown(t *testing.T) {
 				<-ctx.Done()
 				return row.result(ctx)
 			}), nil)
+			fixture.FlushTelemetry(t)
 			line := ""
 			select {
 			case line = <-lines:

@@ -43,8 +43,7 @@ func newLossFixture(v *fixture.Bubble) *lossFixture {
 // wantLosses checks holdfast.lost, and that the log reports a loss only if there is one.
 func (f *lossFixture) wantLosses(when string, want int64) {
 	f.Helper()
-	var data metricdata.ResourceMetrics
-	fixture.WantError(f.T, "Collect", f.reader.Collect(f.Context(), &data), nil)
+	data := fixture.Collect(f, f.reader)
 	var got int64
 	for _, m := range data.ScopeMetrics[0].Metrics {
 		if m.Name == tracing.MetricLost {

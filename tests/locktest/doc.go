@@ -9,5 +9,6 @@
 // the same time.
 //
 // To add a guarantee, add a scenario to the list in exclusion.go, holding.go, waiting.go,
-// validation.go, features.go or batching.go. It then runs for every kind and backend.
+// validation.go, features.go, batching.go or host.go. It then runs for every kind and
+// backend.
 package locktest

@@ -72,7 +72,12 @@ func permits(kind string, open func(c *holdfast.Client, name string) semaphore) 
 		}
 		return h
 	}
-	return []scenario{
+	openAll := func(_ *fixture, clients []*holdfast.Client, name string) acquireFunc {
+		return func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return open(clients[0], name).Acquire(ctx, 3, opts...)
+		}
+	}
+	return append(hostFaults("a "+kind+"'s permits", openAll), []scenario{
 		{kind + "s that are used concurrently each keep their limit", func(f *fixture) {
 			mine, theirs := f.clients(f.withShortLease())[0], f.clients()[0]
 			names, holds := make([]string, 16), make([]holdfast.Hold, 16)
@@ -113,7 +118,7 @@ func permits(kind string, open func(c *holdfast.Client, name string) semaphore) 
 			})
 			probe.wantWoken(func() { f.mustUnlock(h) }, func() { f.wantPromptReturn(done) })
 		}},
-	}
+	}...)
 }
 
 var latches = []scenario{

@@ -143,4 +143,4 @@ type scenario struct {
 	test func(f *fixture)
 }
 
-var scenarios = slices.Concat(exclusion, batching, holding, waiting, validation, features, values)
+var scenarios = slices.Concat(exclusion, batching, holding, waiting, validation, features, values, hostFaults("holds", openLock))

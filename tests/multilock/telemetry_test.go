@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
@@ -40,10 +41,7 @@ func newObserver(t *testing.T) *observer {
 // given lock, and none to a member.
 func (o *observer) value(instrument, lock string) (value int64) {
 	o.Helper()
-	var data metricdata.ResourceMetrics
-	if err := o.reader.Collect(context.Background(), &data); err != nil {
-		o.Fatal(err)
-	}
+	data := fixture.Collect(o, o.reader)
 	for _, scope := range data.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			sum, ok := m.Data.(metricdata.Sum[int64])
@@ -65,6 +63,7 @@ func (o *observer) value(instrument, lock string) (value int64) {
 // takeSpans removes the ended spans, and returns the name and the deterministic
 // attributes of each.
 func (o *observer) takeSpans() (spans []string) {
+	fixture.FlushTelemetry(o)
 	for _, s := range o.spans.GetSpans() {
 		words := []string{s.Name}
 		for _, key := range []attribute.Key{"lock.kind", "lock.name", "lock.outcome", "lock.reentrant"} {

@@ -121,7 +121,7 @@ func TestAnObserverContinuesThroughAnOutage(t *testing.T) {
 			h := z.MustLock(openPlain(z.DirectClient(), "value"))
 			time.Sleep(90 * time.Second) // longer than one read is retried
 			if len(o.Holders)+len(late.Holders) > 0 || len(log.Lines(t, fixture.UnavailableMessage)) == 0 {
-				z.Errorf("got %d states and the log %s, want no state and a warning", len(o.Holders)+len(late.Holders), &log.Text)
+				z.Errorf("got %d states and the log %s, want no state and a warning", len(o.Holders)+len(late.Holders), log.Text(z))
 			}
 			setOutage(z.Proxy, false)
 			o.Want(period, h, "value")
@@ -310,8 +310,8 @@ func TestAnObserverThatMayNotSubscribeWarnsOnceAndPolls(t *testing.T) {
 		if got := z.Subscribers(); got > 0 {
 			z.Errorf("got %d subscribers, want none", got)
 		}
-		if got := strings.Count(log.Text.String(), "cannot subscribe"); got != 1 {
-			z.Errorf("got the log %s, want one warning", &log.Text)
+		if got := strings.Count(log.Text(z), "cannot subscribe"); got != 1 {
+			z.Errorf("got the log %s, want one warning", log.Text(z))
 		}
 	})
 }

@@ -40,7 +40,7 @@ func TestANewRateTakesEffectAndKeepsEarlierGrants(t *testing.T) {
 				wantRate(z, 10, time.Minute)
 				wantRetryAfter(z, updating(c, 10, time.Hour).TryAcquire(z.Ctx(), 1, 0), time.Hour)
 				wantRate(z, 10, time.Hour)
-				if got := log.Text.String(); got != "" {
+				if got := log.Text(z); got != "" {
 					z.Errorf("got the log %s, want none", got)
 				}
 			})

@@ -27,10 +27,7 @@ func durations(r fixture.Recorder, key attribute.Key) (all []time.Duration) {
 
 // histogram returns the count and sum of a histogram's measurements with an outcome.
 func histogram(r fixture.Recorder, t *testing.T, name, outcome string) (count uint64, sum time.Duration) {
-	var data metricdata.ResourceMetrics
-	if err := r.Reader.Collect(t.Context(), &data); err != nil {
-		t.Fatal(err)
-	}
+	data := fixture.Collect(t, r.Reader)
 	for _, m := range data.ScopeMetrics[0].Metrics {
 		if m.Name != name {
 			continue

@@ -74,7 +74,7 @@ func TestADifferentSizeIsLoggedOnce(t *testing.T) {
 			lines := log.Lines(v, message)
 			if len(lines) != 1 || lines[0]["level"] != "WARN" || lines[0]["lock"] != "gpus" ||
 				lines[0]["size"] != 10.0 || lines[0]["initial_permits"] != float64(c.initial) {
-				v.Errorf("%+v: got the log %q, want one warning with both sizes", c, log.Text.String())
+				v.Errorf("%+v: got the log %q, want one warning with both sizes", c, log.Text(v))
 			}
 		}
 	})
@@ -92,8 +92,8 @@ func TestHeldPermitsCountTowardTheSize(t *testing.T) {
 		}
 		_, err := acquire(newClient(), "gpus", 10, 5, time.Second)
 		fixture.WantError(v.T, "acquire", err, holdfast.ErrNotAcquired)
-		if log.Text.Len() > 0 {
-			v.Errorf("held by Go: got the log %q, want none", log.Text.String())
+		if log.Text(v) != "" {
+			v.Errorf("held by Go: got the log %q, want none", log.Text(v))
 		}
 
 		// Redisson takes a permit. It records a holder only for a PermitSemaphore.
@@ -103,8 +103,8 @@ func TestHeldPermitsCountTowardTheSize(t *testing.T) {
 		}
 		_, err = acquire(newClient(), "gpus", 10, 1, 0)
 		fixture.WantError(v.T, "acquire", err, nil)
-		if len(log.Lines(v, sizeDiffers)) > 0 || kind == "permits" && log.Text.Len() > 0 {
-			v.Errorf("held by Java: got the log %q, want no claim that the size differs", log.Text.String())
+		if len(log.Lines(v, sizeDiffers)) > 0 || kind == "permits" && log.Text(v) != "" {
+			v.Errorf("held by Java: got the log %q, want no claim that the size differs", log.Text(v))
 		}
 	})
 }

@@ -45,13 +45,13 @@ func newCollector(t *testing.T, metricNames ...bool) *collector {
 
 // spans returns all ended spans.
 func (c *collector) spans() tracetest.SpanStubs {
-	return tracetest.SpanStubsFromReadOnlySpans(c.Spans.Ended())
+	return tracetest.SpanStubsFromReadOnlySpans(c.AllEnded(c))
 }
 
 // span returns the only ended span with the given name.
 func (c *collector) span(name string) tracetest.SpanStub {
 	c.Helper()
-	found := c.Ended(name)
+	found := c.Ended(c, name)
 	if len(found) != 1 {
 		c.Fatalf("%s: got %d spans, want 1", name, len(found))
 	}
@@ -72,10 +72,7 @@ type instrument struct {
 // instruments collects all metrics, by name.
 func (c *collector) instruments() map[string]instrument {
 	c.Helper()
-	var data metricdata.ResourceMetrics
-	if err := c.Reader.Collect(context.Background(), &data); err != nil {
-		c.Fatal(err)
-	}
+	data := fixture.Collect(c, c.Reader)
 	all := map[string]instrument{}
 	for _, scope := range data.ScopeMetrics {
 		if scope.Scope.Name != tracing.Scope {

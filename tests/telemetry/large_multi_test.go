@@ -42,7 +42,7 @@ func TestLargeMultiLocksHaveShortDistinctNamesInTelemetry(t *testing.T) {
 			c := z.DirectClient(r.Options(opts...)...)
 			z.MustUnlock(z.MustLock(largeMulti(c, manyMembers)))
 			z.MustUnlock(z.MustLock(largeMulti(c, manyMembers+1)))
-			for _, span := range r.Spans.Ended() {
+			for _, span := range r.AllEnded(z) {
 				for _, a := range span.Attributes() {
 					wantAtMost(z.T, span.Name(), a.Value.Emit(), maxNameBytes)
 				}
@@ -108,10 +108,10 @@ func TestALargeMultiLockHasShortErrorsAndLogs(t *testing.T) {
 		want("TryLock", err, holdfast.ErrUnavailable)
 
 		_ = c.Close()
-		for line := range strings.Lines(log.Text.String()) {
+		for line := range strings.Lines(log.Text(z)) {
 			wantAtMost(z.T, "log line", line, maxTextBytes)
 		}
-		for _, span := range r.Spans.Ended() {
+		for _, span := range r.AllEnded(z) {
 			wantAtMost(z.T, "status of "+span.Name(), span.Status().Description, maxTextBytes)
 		}
 	})

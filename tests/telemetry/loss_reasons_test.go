@@ -57,7 +57,7 @@ func (f *lossFixture) wantReason(err error, reason tracing.LossReason, detail st
 	if len(lines) == 0 || lines[0]["reason"] != string(reason) || !strings.Contains(fmt.Sprint(lines[0]["detail"]), detail) {
 		f.Errorf("log: got %v, want the reason %s and %q", lines, reason, detail)
 	}
-	span := f.recorder.Ended(tracing.SpanHold)[0]
+	span := f.recorder.Ended(f, tracing.SpanHold)[0]
 	attributes := attribute.NewSet(span.Attributes()...)
 	got, _ := attributes.Value(tracing.AttrLossReason)
 	outcome, _ := attributes.Value(tracing.AttrOutcome)
@@ -75,10 +75,7 @@ func (f *lossFixture) wantReason(err error, reason tracing.LossReason, detail st
 // missing.
 func sums(t *testing.T, r fixture.Recorder, name string, by attribute.Key) map[string]int64 {
 	t.Helper()
-	var collected metricdata.ResourceMetrics
-	if err := r.Reader.Collect(context.Background(), &collected); err != nil {
-		t.Fatal(err)
-	}
+	collected := fixture.Collect(t, r.Reader)
 	all := map[string]int64{}
 	for _, m := range collected.ScopeMetrics[0].Metrics {
 		if sum, ok := m.Data.(metricdata.Sum[int64]); ok && m.Name == name {

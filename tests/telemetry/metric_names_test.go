@@ -87,12 +87,7 @@ func beforeColon(name string) string {
 func newMiniredisClient(t *testing.T, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	quiet := holdfast.WithLogger(slog.New(slog.DiscardHandler))
-	client, err := holdfast.New(redistest.StartMiniredis(t).Client(t), append([]holdfast.Option{quiet}, opts...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = client.Close() })
-	return client
+	return fixture.NewClient(t, redistest.StartMiniredis(t).Client(t), append([]holdfast.Option{quiet}, opts...)...)
 }
 
 // Metrics use the mapped name, and omit an empty one. A multi or quorum lock is named

@@ -124,6 +124,7 @@ func (i faultyInstrument) Record(context.Context, float64, ...metric.RecordOptio
 // wantLogged checks that exactly one line in the log contains text.
 func wantLogged(t *testing.T, lines <-chan string, text string) {
 	t.Helper()
+	fixture.FlushTelemetry(t)
 	got := 0
 	for len(lines) > 0 {
 		if strings.Contains(<-lines, text) {

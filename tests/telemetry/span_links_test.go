@@ -50,7 +50,7 @@ func TestAWaitersSpanLinksToTheHoldersTrace(t *testing.T) {
 				blocked := z.BlockedSpan(waiter, open(z.DirectClient(waiter.Options()...), "orders"), fixture.LinkDelay)
 				z.MustUnlock(hold)
 
-				want, links := holder.Ended(tracing.SpanHold)[0].SpanContext(), blocked.Links()
+				want, links := holder.Ended(z, tracing.SpanHold)[0].SpanContext(), blocked.Links()
 				if len(links) != 1 || !links[0].SpanContext.Equal(want.WithRemote(true)) {
 					z.Fatalf("got links %v, want one to %v", links, want)
 				}

@@ -195,8 +195,8 @@ func TestAnElectionIsMarkedInMetricsAndLogsNothing(t *testing.T) {
 		}
 		cancel()
 		candidates.Wait()
-		if log.Text.Len() > 0 {
-			v.Errorf("got the log %s, want none", &log.Text)
+		if log.Text(v) != "" {
+			v.Errorf("got the log %s, want none", log.Text(v))
 		}
 	})
 }

@@ -300,18 +300,16 @@ func TestAWaiterThatIsCanceledDuringAHandoffDoesNotLeakTheLock(t *testing.T) {
 // waiter's hold is valid.
 func TestALockIsNotHandedOffWhileAnInnerReleaseIsPending(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		tracer := &hookTracerProvider{}
-		q, outer := newContendedQueue(v, context.Background(), holdfast.WithTracerProvider(tracer))
+		q, outer := newContendedQueue(v, context.Background())
 		q.link.ScriptDelay.Store(0)
 		inner, err := q.link.Client.RLock("orders").Lock(outer.Context(context.Background()))
 		if err != nil {
 			v.Fatal(err)
 		}
-		unlock := func() {
+		inner.(holding.MemberHold).OnEnd(func(holding.MemberHold, error) {
 			go q.unlock(outer)
 			time.Sleep(time.Microsecond)
-		}
-		tracer.onHoldEnd.set(unlock)
+		})
 		go inner.(holding.MemberHold).End(holding.Unlocked)
 		next := q.next()
 		time.Sleep(100 * time.Millisecond)

@@ -152,6 +152,7 @@ func TestTheAdvisoryQueueNeedsExactlyTheDocumentedCommands(t *testing.T) {
 				z.AcquiresWithin(5*time.Millisecond, start, w)
 				time.Sleep(9 * time.Second)
 			}
+			fixture.FlushTelemetry(t)
 			if got, want := warnings.Load() == 1, missing != "nothing"; got != want {
 				t.Errorf("got %d warnings, want one: %v", warnings.Load(), want)
 			}

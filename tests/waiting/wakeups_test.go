@@ -398,10 +398,7 @@ func TestAWakeUpConsumedByACanceledHeadReachesTheNextWaiter(t *testing.T) {
 // metricSum returns the current value of a counter, summed over its attributes.
 func metricSum(t *testing.T, reader *metric.ManualReader, name string) (value int64) {
 	t.Helper()
-	var data metricdata.ResourceMetrics
-	if err := reader.Collect(context.Background(), &data); err != nil {
-		t.Fatal(err)
-	}
+	data := fixture.Collect(t, reader)
 	for _, scope := range data.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			if sum, ok := m.Data.(metricdata.Sum[int64]); ok && m.Name == name {

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // ReadTimeout is the default read timeout of the tests' Redis clients.
@@ -28,12 +29,8 @@ func NewClient(t *testing.T, addr string, opts ...holdfast.Option) *holdfast.Cli
 func NewClientWithTimeout(t *testing.T, addr string, timeout time.Duration, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	rdb := redistest.NewClient(&redis.Options{Addr: addr, ReadTimeout: redistest.Lease(timeout)})
-	c, err := holdfast.New(rdb, append([]holdfast.Option{holdfast.WithLogger(slog.New(slog.DiscardHandler))}, opts...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close(); _ = rdb.Close() })
-	return c
+	t.Cleanup(func() { _ = rdb.Close() })
+	return fixture.NewClient(t, rdb, append([]holdfast.Option{holdfast.WithLogger(slog.New(slog.DiscardHandler))}, opts...)...)
 }
 
 // TestContext returns a context whose timeout only catches a hang.

@@ -1,0 +1,105 @@
+package backend
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// closeTimeout limits how long Close waits for releases, rollbacks and telemetry.
+	closeTimeout = 3 * time.Second
+	// callsTimeout is the part of it after which Close assumes that a call which has not
+	// returned is blocked in the application's code.
+	callsTimeout = time.Second
+	// logTimeout is how long a healthy logger is given for a few messages.
+	logTimeout = 100 * time.Millisecond
+)
+
+// Close wakes every waiter and ends every hold with ErrClosed. It does not release open
+// holds, because the work that they protect may still be running. Their keys remain until
+// their leases expire.
+//
+// The steps are, in order:
+//
+//  1. New calls are rejected.
+//  2. Waiting calls return, which may start rollbacks.
+//  3. The monitor and the failover watch stop, and open holds end.
+//  4. Releases and rollbacks finish.
+//  5. Pub/sub, the watchdog and idle batch workers stop.
+//  6. The relay delivers the remaining telemetry.
+func (b *Backend) Close() error {
+	b.mu.Lock()
+	if b.Running.Err() != nil {
+		b.mu.Unlock()
+		return nil
+	}
+	b.cancel()
+	b.mu.Unlock()
+	deadline := time.Now().Add(closeTimeout)
+
+	idle := make(chan struct{})
+	go func() { // outlives Close while a call is blocked
+		b.Calls.Wait() // every call selects on Closed
+		b.scans.close()
+		b.failovers.close()
+		close(idle)
+	}()
+	limit := time.NewTimer(callsTimeout)
+	defer limit.Stop()
+	blocked := false
+	select {
+	case <-idle:
+	case <-limit.C:
+		blocked = true
+	}
+
+	b.closeHolds()
+	if !b.Background.wait(time.Until(deadline)) {
+		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and other changes may not have been applied")
+	}
+	b.PubSub.Close()
+	b.ObserverPubSub.Close()
+	if blocked {
+		// The call may still add a hold or a rollback, which needs the watchdog.
+		go func() {
+			<-idle
+			b.closeHolds()
+			b.Background.wait(closeTimeout)
+			b.Watchdog.Close()
+		}()
+	} else {
+		b.Watchdog.Close()
+	}
+	b.Sender.Close()
+	b.throttles.renewalFailed.close(b, true)
+	b.throttles.releaseFailed.close(b, true)
+	b.throttles.lost.close(b, true)
+	b.throttles.memberLost.close(b, true)
+	b.throttles.readRefused.close(b, false) // the observers have returned an error
+
+	// The last messages may have been logged at the deadline.
+	ctx, cancel := context.WithTimeout(context.Background(), max(time.Until(deadline), logTimeout))
+	defer cancel()
+	b.Relay.Flush(ctx)
+	return nil
+}
+
+// A holder is a watchdog lease that has holds. Every hold belongs to such a lease for its
+// whole lifetime, so Close finds all holds through the watchdog.
+type holder interface {
+	// Close ends the holds that have not been unlocked and returns their number.
+	Close() (open int)
+}
+
+// closeHolds ends the open holds with ErrClosed.
+func (b *Backend) closeHolds() {
+	open := 0
+	for _, l := range b.Watchdog.Leases() {
+		if o, ok := l.(holder); ok {
+			open += o.Close()
+		}
+	}
+	if open > 0 {
+		b.Warn("client closed with open holds; their locks remain held until their leases expire", "holds", open)
+	}
+}

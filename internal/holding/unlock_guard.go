@@ -1,0 +1,101 @@
+package holding
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// maxUnlockDelay is how long the application's code can delay the start of a release.
+const maxUnlockDelay = time.Second
+
+// An UnlockGuard makes sure that an Unlock releases its hold, and that Close waits for it.
+//
+// Before it can send anything, Unlock has to start its span and read its context. If that
+// blocked or panicked, the watchdog would renew the hold forever. The guard then runs a release
+// that needs neither. It is a watchdog lease, because a timer for each Unlock would cost more.
+//
+// Exclusion is not affected. The hold is not trusted once Unlock has been called, and exactly
+// one of the two releases runs, in the usual way. If the guard fires needlessly, as after a
+// process pause, Unlock only loses its deadline and the spans of its Redis commands.
+type UnlockGuard struct {
+	backend  *backend.Backend
+	fallback func() error
+	entry    watchdog.Entry
+
+	begun        atomic.Bool    // one of the releases has begun
+	fallbackDone sync.WaitGroup // for the fallback that Lapsed starts
+	fallbackErr  error
+}
+
+// GuardUnlock returns the guard of an Unlock that has just begun. fallback releases the hold
+// without calling the application. The caller must defer End.
+func GuardUnlock(b *backend.Backend, fallback func() error) *UnlockGuard {
+	g := &UnlockGuard{backend: b, fallback: fallback}
+	g.fallbackDone.Add(1)
+	b.Background.Add()
+	b.Watchdog.Put(&g.entry, g, watchdog.Schedule{Deadline: time.Now().Add(maxUnlockDelay)})
+	return g
+}
+
+// Release returns the result of release, or that of the fallback if it has already begun. Call
+// it at most once.
+func (g *UnlockGuard) Release(release func() error) error {
+	if g.begun.Swap(true) {
+		g.fallbackDone.Wait()
+		return g.fallbackErr
+	}
+	return g.run(release)
+}
+
+// End runs the fallback if no release has begun, which means that Unlock is panicking.
+func (g *UnlockGuard) End() {
+	if !g.begun.Swap(true) {
+		_ = g.run(g.fallback)
+	}
+}
+
+// Lapsed implements watchdog.Lease. It starts the fallback.
+func (g *UnlockGuard) Lapsed() {
+	if !g.begun.Swap(true) {
+		go func() { // bounded by maxUnlockWait
+			defer g.fallbackDone.Done()
+			g.fallbackErr = g.run(g.fallback)
+		}()
+	}
+}
+
+func (g *UnlockGuard) run(release func() error) error {
+	g.backend.Watchdog.Remove(&g.entry)
+	defer g.backend.Background.Remove()
+	return release()
+}
+
+// Renewal implements watchdog.Lease. It is never called.
+func (*UnlockGuard) Renewal() script.Op { return script.Op{} }
+
+// Renewed implements watchdog.Lease. It is never called.
+func (*UnlockGuard) Renewed(script.Reply, time.Time) {}
+
+// UnlockContext returns a context with all that a release uses of ctx: its span and, unless it
+// is done, its deadline. The result never calls ctx.
+func UnlockContext(ctx context.Context) context.Context {
+	deadline, limited := ctx.Deadline()
+	if !limited || ctx.Err() != nil {
+		return backend.HookContext(ctx)
+	}
+	return deadlineOnly{backend.HookContext(ctx), deadline}
+}
+
+// A deadlineOnly is a context that reports a deadline, but is never done.
+type deadlineOnly struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c deadlineOnly) Deadline() (time.Time, bool) { return c.deadline, true }
