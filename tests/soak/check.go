@@ -44,7 +44,8 @@ type analysis struct {
 	ops        map[string][]event       // operations by lock
 	byOwner    map[string][]event       // operations by owner
 	countDowns map[string][]int64       // times, by latch
-	faults     []event                  // the events of kindFault
+	faults     []event                  // the events of kindFault, except hostFaults
+	exports    map[string][]event       // the events of kindExport, by lock
 	stop       int64                    // when the workers were stopped
 	deaths     map[string][]int64       // times, by worker
 	freezes    []span                   // when a process or server was unresponsive
@@ -70,7 +71,8 @@ type holdRecord struct {
 func analyze(r round, events []event) *analysis {
 	a := &analysis{
 		round: r, events: events, byID: map[string]*holdRecord{}, ops: map[string][]event{},
-		byOwner: map[string][]event{}, deaths: map[string][]int64{}, stats: newStats(r),
+		byOwner: map[string][]event{}, deaths: map[string][]int64{}, exports: map[string][]event{},
+		stats: newStats(r),
 	}
 	a.indexEvents()
 	a.findOverlaps()
@@ -133,10 +135,14 @@ func (a *analysis) indexEvents() {
 			delete(sent, sentKey(e))
 			a.addOperation(e)
 		case kindFault:
-			a.faults = append(a.faults, e)
+			if faultNamed(hostFaults, e.What).name == "" { // those explain nothing
+				a.faults = append(a.faults, e)
+			}
 			if e.Value == 0 {
 				a.stats.addFault(e)
 			}
+		case kindExport:
+			a.exports[e.Lock] = append(a.exports[e.Lock], e)
 		case kindFreeze:
 			freezes = append(freezes, freezeSpan(e))
 		case kindDeath:

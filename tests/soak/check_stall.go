@@ -93,6 +93,12 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 			faultsByWorker[e.Worker] = append(faultsByWorker[e.Worker], span{e.Time, e.Time + int64(graceShort)})
 		}
 	}
+	// While its span is exported, a call no longer waits, and may already have the lock.
+	for lock, exports := range a.exports {
+		for _, e := range exports {
+			byLock[lock] = append(byLock[lock], span{e.Call, e.Time})
+		}
+	}
 	// A fault of one command delays or fails the other commands of its pipeline.
 	for lock, ops := range a.ops {
 		for _, op := range ops {

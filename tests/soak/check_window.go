@@ -36,7 +36,8 @@ func (a *analysis) findUntrustedGrants() {
 const maxLossReportDelay = 300 * time.Millisecond
 
 // findEarlyLosses reports holds that were lost before their trust window ended although
-// no data was lost, and holds that reported their loss too late.
+// no data was lost, holds that the watchdog should have kept, and holds that reported their
+// loss too late.
 func (a *analysis) findEarlyLosses() {
 	for _, h := range a.holds {
 		if h.lost == 0 {
@@ -54,6 +55,8 @@ func (a *analysis) findEarlyLosses() {
 		case strings.HasPrefix(h.Lock, "held:"):
 			a.violate(checkLoss, h.Lock, h.lost,
 				"%s was lost, although the watchdog had ten seconds for each renewal", h.Hold)
+		case a.Host && !h.FixedLease && a.frozenIn(span{h.lost - h.Lease, h.lost}) < time.Duration(h.Lease/3):
+			a.violate(checkLoss, h.Lock, h.lost, "%s was not renewed, although Redis was reachable", h.Hold)
 		case !known:
 		case h.lost < until-freezeThreshold && a.lostToDataLoss(h):
 			a.stats.LostToDataLoss++
@@ -71,6 +74,7 @@ func (a *analysis) findEarlyLosses() {
 			a.violate(checkLoss, h.Lock, h.lost, "%s was lost %v before the end of its window", h.Hold,
 				time.Duration(until-h.lost))
 		case h.unlock == 0 || h.unlock > h.lost: // otherwise Unlock found the loss
+			latest = max(latest, a.exportedAt(h))
 			late := time.Duration(h.lost-latest) - a.frozenIn(span{latest, h.lost})
 			a.stats.addLossReport(late)
 			if late > maxLossReportDelay {
@@ -78,6 +82,17 @@ func (a *analysis) findEarlyLosses() {
 			}
 		}
 	}
+}
+
+// exportedAt returns until when a slow exporter may have kept a hold from its caller, who
+// cannot observe a loss earlier. It returns 0 if there was no such delay.
+func (a *analysis) exportedAt(h *holdRecord) (at int64) {
+	for _, e := range a.exports[h.Lock] {
+		if e.Worker == h.Worker && h.Call <= e.Call && e.Time <= h.Time {
+			at = max(at, e.Time)
+		}
+	}
+	return at
 }
 
 // lostToDataLoss reports whether a data loss explains that a hold was lost early.

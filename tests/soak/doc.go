@@ -76,6 +76,8 @@
 //   - Re-entry, single attempts, and callers that give up at random moments.
 //   - Fixed leases held until they expire or released early, and watchdog holds that
 //     last three leases.
+//   - Fixed leases whose holders only wait for Done. They never call Err, which reads the
+//     clock and would hide a late report of the loss.
 //   - A fair queue in which one waiter in ten gives up.
 //   - Two read/write locks with 90% reads. A tenth of the writers downgrade, and a tenth
 //     of all callers give up.
@@ -112,6 +114,12 @@
 //     migration, cluster failover, killed replicas, and one to three of five quorum
 //     servers killed, stopped or partitioned.
 //   - Workers: SIGSTOP for up to one and a half leases, and kill -9.
+//   - A worker's host code, for 1.2 to 1.6 leases: its logger blocks, or its synchronous
+//     span exporter takes 50 to 500 ms for each span, one span at a time.
+//
+// Each fault of the host code is the only fault in a round of its own, "host-logger" or
+// "host-exporter". Only those two rounds export spans. The logger also blocks alongside
+// the other faults, except in lossy rounds and in "queue", "uses" and "held".
 //
 // A lossy round loses data on purpose, through kill -9 without persistence, FLUSHALL,
 // deleted keys, force-unlocks and killed masters. Overlaps are expected there. They may
@@ -133,7 +141,7 @@
 //
 // The workloads cover every lock type and both semaphores, and add fixed leases that are
 // extended. They omit latches, which a data loss opens. Besides the faults of commands,
-// connections and workers, there are these:
+// connections and workers, and a blocked logger, there are these:
 //
 //   - The primary is killed while replication is cut or stalled, or a lagging replica is
 //     promoted.
@@ -186,7 +194,8 @@
 //     In a failover round, also a hold whose acquire was untrusted.
 //   - loss: a hold was lost before its trust window ended, although no data was lost. In
 //     the round "held", any loss counts unless the machine froze for a tenth of the
-//     lease.
+//     lease. In the host rounds, so does the loss of a renewed hold, unless the machine
+//     froze for a third of the lease.
 //   - linear: Porcupine found no order of operations that explains the replies.
 //     Operations without a reply and lease expiries may or may not have taken effect.
 //   - undecided: Porcupine could not decide a history. This counts as a failure.
@@ -222,6 +231,10 @@
 //	partitioned client that may have acquired a lock   one lease
 //
 // If the subscriber's process was stopped, the 3.7 s count from when it resumes.
+//
+// A blocked logger explains nothing. A slow exporter explains only the time for which a
+// call waited for the export of its lock.acquire span. In that time its lock does not count
+// as stalled, and its caller cannot observe a loss.
 //
 // A waiter may pause in a backlog, in proportion to the delay of its refusal. That explains a
 // stall only if the worker's recorded operations show the backlog.

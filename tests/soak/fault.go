@@ -34,7 +34,7 @@ type injector struct {
 	rng        *rand.Rand
 	recorder   *recorder
 
-	watchdog time.Duration // the workers' longest lease in a failover round
+	watchdog time.Duration // the workers' renewed lease, and their longest in a failover round
 	lostAt   time.Time     // when the last data loss of this schedule ended
 }
 

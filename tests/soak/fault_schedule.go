@@ -97,6 +97,11 @@ func (r *runner) schedules() map[string][]fault {
 	if r.Topology == "sentinel" && !r.Lossy && !r.Failover { // a slow failover must not delay the rest
 		schedules["failover"], schedules["server"] = sentinelFaults[:1], sentinelFaults[1:]
 	}
+	if r.Host {
+		schedules["host"] = hostFaults
+	} else if !r.Lossy { // only a host round has an exporter
+		schedules["host"] = []fault{faultNamed(hostFaults, loggerBlocked)}
+	}
 	if r.Load["queue"] > 0 {
 		schedules = map[string][]fault{"waiters": waiterFaults}
 	}

@@ -38,6 +38,7 @@ const (
 	kindLatchOpened   eventKind = "opened"  // a latch's Wait returned
 	kindCountDown     eventKind = "counted" // a task counted its latch down
 	kindPause         eventKind = "pause"   // a confirmation failed, or a recovery delay ran
+	kindExport        eventKind = "export"  // the export of its span delayed an acquire's return
 )
 
 // An event is one line of a history. Its times are on the clock of now. JSON keys and

@@ -36,6 +36,20 @@ var plannedRound = round{
 	Duration: 30 * time.Second, FaultInterval: 5 * time.Second,
 }
 
+// hostRound returns a round whose only fault is one of hostFaults. In each worker, the
+// given number of callers let their leases expire.
+func hostRound(name, fault string, expiring int) round {
+	return round{
+		Name: name, Topology: "standalone", Host: true, Faults: []string{fault},
+		NoCommandFaults: true, Workers: 2, Duration: 16 * time.Second,
+		FaultInterval: 400 * time.Millisecond,
+		Load: map[string]int{
+			"lapse": expiring, "keep": 4, "hot": 3, "cold": 2, "reenter": 1, "fair": 1,
+			"multi": 1, "fenced": 1, "lead": 1, "readers": 2, "seats": 2, "permits": 1,
+		},
+	}
+}
+
 func (r round) withDuration(d time.Duration) round {
 	r.Duration = d
 	return r
@@ -104,6 +118,8 @@ func plan(s settings, cycle int) []round {
 			Killable: 2, Load: patternLoad, Faults: []string{workerKilled},
 			Duration: 16 * time.Second, FaultInterval: 400 * time.Millisecond,
 		},
+		hostRound("host-logger", loggerBlocked, 1),
+		hostRound("host-exporter", exporterSlow, 6),
 		{
 			Name: "lossy-sentinel", Topology: "sentinel", Lossy: true,
 			NoCommandFaults: true, Workers: 3, Load: lossyLoad, Duration: 16 * time.Second,

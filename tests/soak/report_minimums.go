@@ -65,7 +65,7 @@ func (r *report) checkFailoverMinimums(s settings, require func(what string, got
 func allFaultNames() (kinds []string) {
 	for _, faults := range [][]fault{
 		linkFaults, workerFaults, waiterFaults, serverFaults, sentinelFaults, clusterFaults, quorumFaults,
-		lossyServerFaults, lossySentinelFaults, lossyClusterFaults, plannedFaults,
+		lossyServerFaults, lossySentinelFaults, lossyClusterFaults, plannedFaults, hostFaults,
 	} {
 		for _, f := range faults {
 			kinds = append(kinds, f.name)

@@ -22,6 +22,7 @@ type round struct {
 	Topology         string         `json:"topology"`
 	Lossy            bool           `json:"lossy,omitempty"`   // some faults lose acknowledged writes
 	Planned          bool           `json:"planned,omitempty"` // lossy, but only by planned failovers, so stalls are checked
+	Host             bool           `json:"host,omitempty"`    // only hostFaults, which must cost no renewed hold
 	Seed             uint64         `json:"seed"`
 	Duration         time.Duration  `json:"duration"`
 	Watchdog         time.Duration  `json:"watchdog"`
@@ -147,7 +148,7 @@ func (r *runner) startWorkers() error {
 		if _, err := r.pool.start(workerConfig{
 			Name: name, Seed: r.Seed, History: r.history, Topology: r.Topology, Addrs: r.deployment.addrs(), Links: links,
 			Register: r.deployment.register.Addr(), Watchdog: r.Watchdog, Killable: killable, Load: load,
-			Failover: r.Failover, Acks: r.Acks, Delay: r.Delay,
+			Failover: r.Failover, Acks: r.Acks, Delay: r.Delay, Traced: r.Host,
 		}); err != nil {
 			return err
 		}

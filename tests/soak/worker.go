@@ -18,6 +18,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -39,6 +40,7 @@ type workerConfig struct {
 	Failover   bool           // the round is a failover round
 	Acks       int            // for WithReplicaAcks
 	Delay      time.Duration  // for WithRecoveryDelay
+	Traced     bool           // its clients export spans
 	Killable   bool           // it may be killed
 	Load       map[string]int // callers by workload
 }
@@ -62,6 +64,8 @@ type worker struct {
 	clients  []*holdfast.Client // one, or one for each server of a quorum
 	rdbs     []redis.UniversalClient
 	register register
+	log      logOutput
+	exporter exporter
 	heap     int64           // in use before the first acquire
 	stopping <-chan struct{} // closed when the round ends
 	ctx      context.Context // canceled when the round ends
@@ -70,8 +74,8 @@ type worker struct {
 }
 
 // runWorker is a worker's main function. The controller sends the commands "stop",
-// "sweep" and "close" on standard input. The end of that input means that the controller
-// has died.
+// "sweep" and "close", and those of hostFaults, on standard input. The end of that input
+// means that the controller has died.
 func runWorker(text string) error {
 	signal.Ignore(syscall.SIGINT) // the controller handles Ctrl-C
 	logging.Disable()
@@ -84,9 +88,10 @@ func runWorker(text string) error {
 		return err
 	}
 	stop, sweeping, closing := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	go readCommands(stop, sweeping, closing) // ends the process when standard input ends
-
 	w := &worker{config: config, recorder: history, stopping: stop}
+	w.exporter.worker = w
+	go w.readCommands(stop, sweeping, closing) // ends the process when standard input ends
+
 	baseline := runtime.NumGoroutine()
 	if err := w.open(); err != nil {
 		return err
@@ -111,7 +116,7 @@ func runWorker(text string) error {
 	select {} // stay alive while the controller checks for leaked connections
 }
 
-func readCommands(stop, sweeping, closing chan struct{}) {
+func (w *worker) readCommands(stop, sweeping, closing chan struct{}) {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		switch lines.Text() {
 		case "stop":
@@ -120,6 +125,16 @@ func readCommands(stop, sweeping, closing chan struct{}) {
 			close(sweeping)
 		case "close":
 			close(closing)
+		case "block logger":
+			w.log.Lock()
+		case "unblock logger":
+			w.log.Unlock()
+		default:
+			var delay int64
+			if _, err := fmt.Sscanf(lines.Text(), "delay exports %d", &delay); err != nil {
+				fatal(fmt.Errorf("command %q: %w", lines.Text(), err))
+			}
+			w.exporter.delay.Store(delay)
 		}
 	}
 	os.Exit(0)
@@ -130,11 +145,16 @@ func readCommands(stop, sweeping, closing chan struct{}) {
 func (w *worker) open() error {
 	w.register = register{redis.NewClient(&redis.Options{Addr: w.config.Register, ReadTimeout: 30 * time.Second})}
 	w.rdbs = w.newRedisClients()
+	opts := []holdfast.Option{
+		holdfast.WithWatchdogTimeout(w.config.Watchdog), holdfast.WithLogger(slog.New(slog.NewTextHandler(&w.log, nil))),
+		holdfast.WithReplicaAcks(w.config.Acks), holdfast.WithRecoveryDelay(w.config.Delay),
+	}
+	if w.config.Traced {
+		opts = append(opts, holdfast.WithTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSyncer(&w.exporter))))
+	}
 	for _, rdb := range w.rdbs {
 		w.observe(rdb)
-		client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(w.config.Watchdog),
-			holdfast.WithLogger(slog.New(slog.DiscardHandler)),
-			holdfast.WithReplicaAcks(w.config.Acks), holdfast.WithRecoveryDelay(w.config.Delay))
+		client, err := holdfast.New(rdb, opts...)
 		if err != nil {
 			return err
 		}

@@ -44,6 +44,7 @@ var workloads = []workload{
 	{"extend", extendWorkload},
 	{"redstay", quorumExpiryWorkload},
 	{"permits", restorePermitsWorkload},
+	{"lapse", unattendedExpiryWorkload},
 }
 
 // fixedLease is the lease of most holds that the watchdog does not renew.

@@ -73,6 +73,7 @@ func (h *trackedHold) watch() {
 	lost := event{Kind: kindLost, Worker: h.worker.config.Name, Lock: h.lock, Hold: h.id, Owner: h.hold.Owner()}
 	hold := h.hold
 	context.AfterFunc(hold.Context(context.Background()), func() {
+		<-hold.Done() // the report is complete only with both signals
 		if err := hold.Err(); errors.Is(err, holdfast.ErrLost) {
 			lost.Err = err.Error()
 			h.worker.recorder.add(lost)

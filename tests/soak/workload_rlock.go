@@ -135,6 +135,22 @@ func expiryWorkload(c *caller) {
 	c.holdFor(h, c.between(fixedLease/2, 2*fixedLease))
 }
 
+// unattendedExpiryWorkload lets a fixed lease expire without calling Err, which reads the
+// clock and would report the loss in the watchdog's place. A caller's losses are over
+// 5 s apart, because the library defers the log records of more frequent ones.
+func unattendedExpiryWorkload(c *caller) {
+	name := "lapse:" + c.id
+	h := c.acquire(name, fixedLease, false, func() (holdfast.Hold, error) {
+		return c.worker.client.RLock(name).Lock(c.worker.ctx, holdfast.WithLease(fixedLease))
+	})
+	if h == nil {
+		return
+	}
+	<-h.hold.Done()
+	c.pause(c.between(4500*time.Millisecond, 6*time.Second))
+	h.release()
+}
+
 // renewalWorkload holds a contended lock for three leases, which the watchdog renews.
 func renewalWorkload(c *caller) {
 	name := fmt.Sprintf("keep:%d", c.index)

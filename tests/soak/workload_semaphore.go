@@ -56,7 +56,8 @@ func semaphoreWorkload(c *caller) {
 	c.pause(c.between(0, 5*time.Millisecond))
 }
 
-// restorePermitsWorkload sets the semaphores up again after a server has lost them.
+// restorePermitsWorkload sets the semaphores up if no caller has done so yet, or if a
+// server has lost them.
 func restorePermitsWorkload(c *caller) {
 	for _, s := range c.worker.semaphores() {
 		ctx, cancel := context.WithTimeout(c.worker.ctx, time.Second)
