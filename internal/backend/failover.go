@@ -42,7 +42,7 @@ const (
 // A FailoverHandler repairs what a failover may have lost.
 type FailoverHandler interface {
 	// ServersWithHolds returns those of the given servers with a hold whose age is from
-	// minAge to FailoverWindow. Here and below, a server is a result of Topology.MasterOf.
+	// minAge to FailoverWindow. Here and below, a server is a result of Topology.ServerOf.
 	ServersWithHolds(among map[string]bool, minAge time.Duration) map[string]bool
 	// VerifyHolds ends the recent holds that server does not have, and reports whether Redis
 	// replied. Unless all is set, it may skip holds that it has verified before.
@@ -82,7 +82,7 @@ type failoverWatch struct {
 	running sync.WaitGroup // the goroutine of watchServers, and those that it starts
 
 	mu          sync.Mutex
-	servers     map[string]*watchedServer // by Topology.MasterOf
+	servers     map[string]*watchedServer // by Topology.ServerOf
 	polling     bool                      // watchServers is running
 	disruptions uint64                    // Sender.Disruptions at the latest poll
 }
@@ -114,7 +114,7 @@ func (b *Backend) SetFailoverHandler(h FailoverHandler) { b.failovers.handler = 
 // WatchServerOf watches the server of key for the next FailoverWindow, and returns its
 // name. It sends nothing.
 func (b *Backend) WatchServerOf(key string) (server string) {
-	server = b.Topology.MasterOf(b.Running, key)
+	server = b.Topology.ServerOf(key)
 	w := &b.failovers
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -155,7 +155,7 @@ func (b *Backend) watchedHomes(now time.Time) map[string]bool {
 	homes := map[string]bool{}
 	for _, s := range w.servers {
 		if s.isWatched(now) {
-			homes[b.Topology.MasterOf(b.Running, s.key)] = true
+			homes[b.Topology.ServerOf(s.key)] = true
 		}
 	}
 	return homes
@@ -179,7 +179,7 @@ func (b *Backend) pollServers(now time.Time, hasHolds map[string]bool) (more boo
 			continue
 		}
 		more = true
-		home := b.Topology.MasterOf(b.Running, s.key)
+		home := b.Topology.ServerOf(s.key)
 		s.suspected = s.suspected || home != s.home || disruptions != w.disruptions
 		s.home = home
 		key, symptom := s.key, s.suspected
@@ -214,7 +214,7 @@ func (b *Backend) checkHolds(s *watchedServer, key string) (symptom bool) {
 	if master.id != "" && master.id == s.verifiedID {
 		return false
 	}
-	if !master.reachable || !b.failovers.handler.VerifyHolds(b.Topology.MasterOf(b.Running, key), false) {
+	if !master.reachable || !b.failovers.handler.VerifyHolds(b.Topology.ServerOf(key), false) {
 		return true
 	}
 	symptom, s.verifiedID = s.verifiedID != "", master.id
@@ -248,7 +248,7 @@ func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unres
 			s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + suspectedInterval)
 		}
 		b.moveSubscriptions(confirmed || master.promoted)
-		done = b.failovers.handler.VerifyHolds(b.Topology.MasterOf(b.Running, key), true) &&
+		done = b.failovers.handler.VerifyHolds(b.Topology.ServerOf(key), true) &&
 			b.scheduleRepetition(s, confirmed, true)
 	} else if done && suspected && s.repeat == nil {
 		done = b.scheduleRepetition(s, false, false)
@@ -283,7 +283,7 @@ func (b *Backend) scheduleRepetition(s *watchedServer, proven, searchAll bool) (
 // master for about 10 s, and a DNS name that moves leaves them there for good.
 // Reconnecting makes every waiter try, so elsewhere a mere timeout does not justify it.
 func (b *Backend) moveSubscriptions(likely bool) {
-	if b.Server.viaSentinel || likely && !b.Topology.UsesSlots() {
+	if b.Server.viaSentinel || likely && !b.Topology.RelaysMessages() {
 		b.PubSub.Reconnect()
 		b.ObserverPubSub.Reconnect()
 	}

@@ -92,8 +92,7 @@ func (b *Backend) recordFailure(key string, sent time.Time) (since time.Time) {
 // RecordSuccess records that a request for key, which was sent at the given time, has
 // succeeded. leases is script.Op.Leases.
 func (b *Backend) RecordSuccess(key string, sent time.Time, leases bool) {
-	master := b.WatchServerOf(key)
-	l, server := &b.outages, b.Topology.ServerOfMaster(master)
+	l, server := &b.outages, b.WatchServerOf(key)
 	l.mu.Lock()
 	if health := l.servers[server]; sent.After(health.lastSuccess) {
 		health.lastSuccess = sent

@@ -21,7 +21,7 @@ func (c *Client) recentHolds(yield func(recentHold) bool) {
 	now := time.Since(epoch)
 	for o := range c.holders.recentOwners {
 		age, recent := o.checkAge(now)
-		if recent && !yield(recentHold{o, c.Backend.Topology.MasterOf(c.Backend.Running, o.Resource.Key), age}) {
+		if recent && !yield(recentHold{o, c.Backend.Topology.ServerOf(o.Resource.Key), age}) {
 			return
 		}
 	}

@@ -121,7 +121,7 @@ func (f *Confirmer) primaryFor(to processor, key string) (*primary, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.topology.slotsKnown.Store(true)
+	f.topology.noteSlotsKnown()
 	p, err := f.primaryOn(node)
 	if errors.Is(err, errNoMarker) {
 		if owner, lookupErr := f.topology.nodeOf(key); errors.Is(lookupErr, errHook) {

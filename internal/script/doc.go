@@ -1,7 +1,7 @@
 // Package script sends all Lua scripts to Redis. Four types divide the work:
 //
 //	Sender     transport: queues, batches, connections   sender.go, workers.go, batch.go
-//	Topology   what is known about the servers           topology*.go
+//	Topology   what is known about the servers           topology*.go, slot_map.go
 //	Confirmer  the witness and WAIT of failover options  confirm*.go
 //	restorer   acquiring free locks with RESTORE         restore.go
 //
@@ -125,6 +125,7 @@
 //	topology_hooks.go     whether hooks treat pipelines like single commands
 //	topology_evidence.go  when to probe for batching
 //	topology_route.go     when to probe for confirmation
+//	slot_map.go           when a cluster client reloads its slot map
 //
 // A new rule is a method of Topology. If it depends on a fact about the server, the probe
 // records that fact.

@@ -101,6 +101,9 @@ func (r *restorer) recordReplies(items []item) {
 // without a Limiter. A Limiter counts error replies and may then block the application's
 // other commands. For other client types, it is unknown which servers they reach.
 func (r *restorer) clientAllowsRestore(key string) bool {
+	if r.topology.plain == nil && r.topology.cluster == nil {
+		return false
+	}
 	node, _ := r.topology.nodeOf(key) // a command has just succeeded, so this does not block
 	return node != nil && node.Options().Limiter == nil
 }

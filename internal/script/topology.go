@@ -2,10 +2,10 @@ package script
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -22,15 +22,15 @@ type Topology struct {
 	background context.Context // see Sender.BackgroundContext
 	noBatching bool            // see Options
 
-	// At most one of the three pointers is set. None is for any other wrapper type.
+	// At most one of plain and cluster is set. Neither is for an application's wrapper type.
 	rdb        redis.UniversalClient
 	plain      *redis.Client        // rdb itself, which may use Sentinels
 	cluster    *redis.ClusterClient // rdb itself
-	wrapped    *redis.ClusterClient // inside rdb, which is an application's wrapper type
+	nodes      *redis.ClusterClient // rdb itself or the client inside it; see ClusterOf
 	ownSlotMap bool                 // see HasOwnSlotMap
 
 	// These facts never change once they are known.
-	slotsKnown atomic.Bool            // cluster has loaded its slot map
+	slotsKnown atomic.Bool            // nodes has loaded its slot map
 	bySlot     atomic.Bool            // see UsesSlots
 	proxied    atomic.Bool            // see IsProxied
 	unroutable atomic.Bool            // see ErrUnroutable
@@ -42,18 +42,22 @@ type Topology struct {
 	verified atomic.Pointer[evidence] // for confirmation; written under probes.mu
 
 	probes probeSchedule
+
+	slotQueries  *slotQueryLimit           // nil unless nodes gets its slot map from a cluster
+	silentReload atomic.Pointer[time.Time] // see reloadSlotsIfSilent
 }
 
 func newTopology(rdb redis.UniversalClient) *Topology {
-	t := &Topology{background: context.Background(), rdb: rdb}
+	t := &Topology{background: context.Background(), rdb: rdb, nodes: ClusterOf(rdb)}
 	switch rdb := rdb.(type) {
 	case *redis.Client:
 		t.plain = rdb
 	case *redis.ClusterClient:
 		t.cluster, t.ownSlotMap = rdb, rdb.Options().ClusterSlots != nil
 		t.bySlot.Store(true)
-	default:
-		t.wrapped = soleClient[redis.ClusterClient](rdb)
+	}
+	if t.nodes != nil && t.nodes.Options().ClusterSlots == nil {
+		t.slotQueries = limitSlotQueries(t.nodes)
 	}
 	return t
 }
@@ -77,44 +81,30 @@ func (t *Topology) HasOwnSlotMap() bool { return t.ownSlotMap }
 // the server has replied CROSSSLOT.
 func (t *Topology) UsesSlots() bool { return t.bySlot.Load() }
 
+// RelaysMessages reports whether a subscriber gets a published message on every server of the
+// Redis client, as in a cluster. It is false if that is unknown.
+func (t *Topology) RelaysMessages() bool {
+	return t.UsesSlots() && (t.nodes == nil || t.nodes.Options().ClusterSlots == nil)
+}
+
 // IsProxied reports whether a probe has found a proxy.
 func (t *Topology) IsProxied() bool { return t.proxied.Load() }
 
 // ServerOf returns an opaque name for the server that has key. Operations whose keys have
 // the same name may be started in one call.
 func (t *Topology) ServerOf(key string) string {
-	if t.cluster == nil {
+	if t.nodes == nil {
 		return ""
 	}
 	if t.slotsKnown.Load() {
 		// The client has the slot map in memory, so this does not block.
-		if node, err := t.cluster.MasterForKey(context.Background(), key); err == nil {
+		if node, err := t.nodes.MasterForKey(context.Background(), key); err == nil {
 			return node.Options().Addr
 		}
 	}
 	// Until the slot map is known, keep slots apart, so that a dead server does not delay
 	// the slots of other servers.
 	return strconv.Itoa(keys.Slot(key))
-}
-
-// MasterOf is like ServerOf, but also distinguishes the nodes of a wrapped cluster
-// client. It is for keys that have got a reply, so the slot map is in memory.
-func (t *Topology) MasterOf(ctx context.Context, key string) string {
-	if t.wrapped != nil {
-		if node, err := t.wrapped.MasterForKey(ctx, key); err == nil {
-			return node.Options().Addr
-		}
-	}
-	return t.ServerOf(key)
-}
-
-// ServerOfMaster returns ServerOf(key), given MasterOf(key). It saves a second lookup in
-// the slot map.
-func (t *Topology) ServerOfMaster(master string) string {
-	if t.cluster == nil {
-		return ""
-	}
-	return master
 }
 
 // DistinguishesServers reports whether keys with the same ServerOf are on one server, as
@@ -124,13 +114,13 @@ func (t *Topology) DistinguishesServers() bool {
 }
 
 // nodeOf returns the go-redis client of the server that has key, or nil for a wrapper
-// type. It may load the slot map, which runs user code.
+// type without a cluster client. It may load the slot map, which runs user code.
 func (t *Topology) nodeOf(key string) (_ *redis.Client, err error) {
-	if t.cluster == nil {
+	if t.nodes == nil {
 		return t.plain, nil
 	}
 	defer Recover(&err)
-	return t.cluster.MasterForKey(t.background, key)
+	return t.nodes.MasterForKey(t.background, key)
 }
 
 // PoolStats returns the statistics of the Redis client's pools. A cluster client may first
@@ -140,26 +130,6 @@ func (t *Topology) PoolStats() redis.PoolStats {
 	defer func() { _ = recover() }()
 	return *t.rdb.PoolStats()
 }
-
-// ReloadSlots makes a *redis.ClusterClient reload its slot map in the background.
-func (t *Topology) ReloadSlots() {
-	if t.cluster != nil {
-		t.cluster.ReloadState(t.background)
-	}
-}
-
-// ReloadSlotsAfter makes a *redis.ClusterClient reload its slot map in the background,
-// unless err is nil or a permanent refusal. The client would otherwise keep a stale map for
-// up to a minute after a dial error. It does not reload after a panic, which could recur on
-// a goroutine of go-redis and end the process.
-func ReloadSlotsAfter(ctx context.Context, rdb redis.UniversalClient, err error) {
-	cluster, ok := rdb.(*redis.ClusterClient)
-	if ok && err != nil && ClassOf(err) != Refused && !errors.Is(err, errHook) {
-		cluster.ReloadState(ctx)
-	}
-}
-
-func (t *Topology) reloadSlotsAfter(err error) { ReloadSlotsAfter(t.background, t.rdb, err) }
 
 // separatesLocks reports whether different locks never share a script call.
 func (t *Topology) separatesLocks() bool { return t.noBatching || t.IsProxied() }

@@ -59,6 +59,7 @@ type workerPool struct {
 	inFlight       []*roundTrip // including stalled and abandoned ones
 	checkScheduled bool         // a timer will run checkStalled
 	lastReply      time.Time    // the start of the latest trip that got a reply
+	silentSince    time.Time    // since when trips have been waiting without any reply, or zero
 	latency        latency
 }
 
@@ -217,6 +218,9 @@ func (p *workerPool) beginTrip(t *roundTrip) bool {
 	}
 	p.lastShared, p.lastYielding = len(t.batch) > 1, t.yielding > 0
 	p.inFlight = append(p.inFlight, t)
+	if p.silentSince.IsZero() {
+		p.silentSince = t.start
+	}
 	if !p.checkScheduled {
 		p.checkScheduled = true
 		time.AfterFunc(p.stallAfter/2, p.checkStalled)
@@ -245,6 +249,7 @@ func (p *workerPool) checkStalled() {
 		}
 		p.checkScheduled = p.checkScheduled || !t.abandoned
 	}
+	p.reloadSlotsIfSilent()
 	if p.checkScheduled {
 		time.AfterFunc(p.stallAfter/2, p.checkStalled)
 	}
@@ -257,12 +262,15 @@ func (p *workerPool) checkStalled() {
 func (p *workerPool) endTrip(t *roundTrip) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if t.replied {
-		p.lastReply = t.start
-		p.latency.record(t.sent)
-	}
 	i := slices.Index(p.inFlight, t)
 	p.inFlight = slices.Delete(p.inFlight, i, i+1)
+	if t.replied {
+		p.lastReply, p.silentSince = t.start, time.Time{}
+		p.latency.record(t.sent)
+		if len(p.inFlight) > 0 {
+			p.silentSince = time.Now()
+		}
+	}
 	clear(t.batch)
 	t.batch = t.batch[:0]
 	switch {

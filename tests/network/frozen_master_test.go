@@ -1,0 +1,202 @@
+package network
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// A staticCluster makes standalone servers look like a cluster, because real nodes do not work
+// in virtual time. Its clients' connections turn CLUSTER SLOTS into a script that returns the
+// slot map. The tag {b} is in the first shard, and {a} in the second.
+type staticCluster struct {
+	*fixture.Env
+	shards  atomic.Pointer[[2][]*redistest.Server] // each begins with its master
+	queries atomic.Int64                           // how often CLUSTER SLOTS was sent
+
+	readTimeout time.Duration
+}
+
+func newStaticCluster(t *testing.T) *staticCluster {
+	c := &staticCluster{Env: &fixture.Env{T: t}}
+	c.shards.Store(&[2][]*redistest.Server{
+		{redistest.Start(t), redistest.Start(t)}, {redistest.Start(t), redistest.Start(t)},
+	})
+	return c
+}
+
+// dial returns a cluster client with go-redis's default timeouts, unless c.readTimeout is set.
+func (c *staticCluster) dial() *redis.ClusterClient {
+	rdb := redistest.NewClusterClient(&redis.ClusterOptions{
+		Addrs: []string{c.shards.Load()[1][0].Addr()}, ReadTimeout: c.readTimeout,
+		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := simnet.Dial(ctx, network, addr)
+			return staticConn{conn, c}, err
+		},
+	})
+	c.Cleanup(func() { _ = rdb.Close() })
+	return rdb
+}
+
+type staticConn struct {
+	net.Conn
+	cluster *staticCluster
+}
+
+func (c staticConn) Write(request []byte) (int, error) {
+	if !bytes.Equal(request, []byte("*2\r\n$7\r\ncluster\r\n$5\r\nslots\r\n")) {
+		return c.Conn.Write(request)
+	}
+	c.cluster.queries.Add(1)
+	source := "return {"
+	for i, shard := range c.cluster.shards.Load() {
+		source += fmt.Sprintf("{%d, %d", i*keys.Slots/2, (i+1)*keys.Slots/2-1)
+		for _, node := range shard {
+			host, port, _ := strings.Cut(node.Addr(), ":")
+			source += fmt.Sprintf(", {%q, %s, %[2]q}", host, port)
+		}
+		source += "},"
+	}
+	_, err := fmt.Fprintf(c.Conn, "*3\r\n$4\r\neval\r\n$%d\r\n%s}\r\n$1\r\n0\r\n", len(source)+1, source)
+	return len(request), err
+}
+
+// clusterClients are the ways in which an application passes its cluster client.
+var clusterClients = map[string]func(z *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient{
+	"new": func(_ *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient { return rdb },
+	"wrapped": func(_ *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient {
+		return fixture.WrappedClient{UniversalClient: rdb}
+	},
+	"used before": func(z *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient {
+		z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil)
+		return rdb
+	},
+}
+
+// A host freezes with the master of one shard and the replica of the other. go-redis asks the
+// nodes for the slot map in random order, so some clients begin with a frozen one.
+func TestEveryClientFindsThePromotedReplicaOfAFrozenMaster(t *testing.T) {
+	t.Parallel()
+	for name, pass := range clusterClients {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			c := newStaticCluster(t)
+			shards := c.shards.Load()
+			master, replica := shards[0][0], shards[0][1]
+			var clients []*holdfast.Client
+			var holds []holdfast.Hold
+			for i := range 8 {
+				client, lock := c.NewClient(pass(c.Env, c.dial())), fmt.Sprint("{b}:job:", i)
+				clients, holds = append(clients, client), append(holds, c.MustLock(client.RLock(lock)))
+				c.ExecOn(replica, "RESTORE", lock, 30_000, master.Do(c.Ctx(), "DUMP", lock).Val())
+			}
+			time.Sleep(9 * time.Second) // so that the first renewals go to the frozen master
+			for _, frozen := range []*redistest.Server{master, shards[1][1]} {
+				c.WantError("freezing", frozen.Pause(), nil)
+				defer frozen.Resume()
+			}
+			promotion := time.Now().Add(4 * time.Second)
+			time.AfterFunc(time.Until(promotion), func() {
+				c.shards.Store(&[2][]*redistest.Server{{replica}, shards[1]})
+			})
+
+			var wg sync.WaitGroup
+			for i, client := range clients {
+				do := func(tag string) error {
+					nothing := func(context.Context) error { return nil }
+					return client.RLock(fmt.Sprint(tag, i)).Do(t.Context(), nothing, holdfast.WithWait(time.Second))
+				}
+				wg.Go(func() {
+					for do("{b}") != nil && time.Since(promotion) < 5*time.Second {
+					}
+					if late := time.Since(promotion); late >= 5*time.Second {
+						t.Errorf("client %d: got no lock for %v after the promotion, want less than 5s", i, late)
+					}
+				})
+				wg.Go(func() {
+					for ; time.Now().Before(promotion); time.Sleep(500 * time.Millisecond) {
+						if err := do("{a}"); err != nil {
+							t.Errorf("client %d, on the healthy master: got %v, want the lock", i, err)
+						}
+					}
+				})
+			}
+			wg.Wait()
+			time.Sleep(time.Until(promotion.Add(5 * time.Second)))
+			for _, h := range holds {
+				if ttl, err := replica.Do(c.Ctx(), "TTL", h.Name()).Int(); ttl < 24 {
+					t.Errorf("%s: got a TTL of %d s, %v, want a renewal since the promotion", h.Name(), ttl, err)
+				}
+				c.MustUnlock(h)
+			}
+		})
+	}
+}
+
+// No command fails, so only the master's silence can cause a reload.
+func TestAClientWithoutAReadTimeoutLeavesAFrozenMaster(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		c := newStaticCluster(t)
+		c.readTimeout = -1
+		lock, shards := c.NewClient(c.dial()).RLock("{b}"), c.shards.Load()
+		c.MustUnlock(c.MustLock(lock))
+		time.Sleep(time.Second)
+		c.WantError("freezing", shards[0][0].Pause(), nil)
+		defer shards[0][0].Resume()
+		c.shards.Store(&[2][]*redistest.Server{shards[0][1:], shards[1]})
+		c.MustUnlock(c.MustLock(lock, holdfast.WithWait(5*time.Second)))
+	})
+}
+
+// Every node takes 2.5 s to reply. The client does not ask for the slot map, and gets it if it
+// has another reason to ask, although that takes longer than a frozen node is given.
+func TestASlowClusterGetsNoQueriesForItsSlotMap(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		c := newStaticCluster(t)
+		rdb := c.dial()
+		client := c.NewClient(rdb)
+		c.MustUnlock(c.MustLock(client.RLock("{b}")))
+		time.Sleep(time.Second)
+		shards, before := c.shards.Load(), c.queries.Load()
+		for _, shard := range shards {
+			for _, node := range shard {
+				node.SetRoundTrip(2500 * time.Millisecond)
+			}
+		}
+		var wg sync.WaitGroup
+		end := time.Now().Add(30 * time.Second)
+		for i := range 4 {
+			wg.Go(func() {
+				for lock := client.RLock(fmt.Sprint("{b}", i)); time.Now().Before(end); {
+					_ = lock.Do(t.Context(), func(context.Context) error { return nil })
+				}
+			})
+		}
+		wg.Wait()
+		if n := c.queries.Load() - before; n != 0 {
+			t.Errorf("got %d queries for the slot map, want 0", n)
+		}
+
+		c.shards.Store(&[2][]*redistest.Server{shards[1], shards[0]})
+		rdb.ReloadState(c.Ctx())
+		time.Sleep(25 * time.Second) // new connections need several round trips
+		if node, err := rdb.MasterForKey(c.Ctx(), "{b}"); err != nil || node.Options().Addr != shards[1][0].Addr() {
+			t.Errorf("after a reload: got the master %v, %v, want %s", node, err, shards[1][0].Addr())
+		}
+	})
+}
