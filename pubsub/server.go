@@ -63,6 +63,8 @@ type finder struct {
 	ways Ways
 	// leaks caches script.HasStreamingLeaks. It is set with ways.
 	leaks bool
+	// shards caches script.ShardsOf. It is set with ways.
+	shards *redis.ClusterClient
 
 	slots []redis.ClusterSlot // cached slot map; see nodeOf
 	stale atomic.Bool         // slots may be out of date
@@ -96,6 +98,15 @@ func (f *finder) serverOf(ctx context.Context, channel string, twin bool) (serve
 			return server{}, err
 		}
 		f.ways, f.leaks = cmp.Or(ways, Classic), script.HasStreamingLeaks(f.rdb)
+		f.shards = script.ShardsOf(f.rdb)
+	}
+	if f.ways&Classic != 0 && !twin && f.shards != nil {
+		node, err := f.shards.MasterForKey(ctx, channel)
+		if err != nil {
+			return server{}, err
+		}
+		open := func(ctx context.Context) pubSubConn { return node.Subscribe(ctx) }
+		return server{name: node.Options().Addr, keepIdle: f.leaks, open: open}, nil
 	}
 	if f.ways&Classic != 0 && !twin {
 		return server{
@@ -157,7 +168,7 @@ func (f *finder) loadSlots(ctx context.Context) (slots []redis.ClusterSlot) {
 // reloadSlots requests a refresh of the slot map. It does not wait for the refresh, so it
 // is safe to call with m.mu held.
 func (m *Manager) reloadSlots() {
-	if cluster, ok := m.rdb.(*redis.ClusterClient); ok {
+	if cluster := script.ClusterOf(m.rdb); cluster != nil {
 		cluster.ReloadState(m.ctx)
 	}
 	m.finder.stale.Store(true)

@@ -136,7 +136,7 @@ func (c *Checker) ProbeAndDelete(probes [][]any, keys []string) {
 			if ctx.Err() != nil {
 				break
 			}
-			err := run(probe[0], func() error { return rdb.Do(ctx, probe...).Err() })
+			err := run(probe[0], func() error { return script.Do(ctx, rdb, probe...).Err() })
 			if redis.HasErrorPrefix(err, "NOPERM") {
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}

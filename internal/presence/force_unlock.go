@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -148,6 +150,14 @@ func (f *forceUnlockListener) publish(key string) {
 		_ = f.client.Backend.Redis.SPublish(context.Background(), f.channel, key).Err()
 	}
 	if command != "SPUBLISH" {
-		_ = f.client.Backend.Redis.Publish(context.Background(), f.channel, key).Err()
+		var to redis.Cmdable = f.client.Backend.Redis
+		if shards := script.ShardsOf(f.client.Backend.Redis); shards != nil { // it would choose any server
+			node, err := shards.MasterForKey(context.Background(), f.channel)
+			if err != nil {
+				return
+			}
+			to = node
+		}
+		_ = to.Publish(context.Background(), f.channel, key).Err()
 	}
 }

@@ -52,11 +52,8 @@ const pingStagger = 50 * time.Millisecond
 // only in place of one that has failed, so that a slow server gets no more connections.
 // findConnection gives up when wanted returns false.
 func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
-	stats := s.Topology.PoolStats()
-	// IdleConns briefly wraps around if a connection is reused before go-redis has counted
-	// its return.
-	idle := min(stats.IdleConns, stats.TotalConns)
-	left, inUse := int(idle)+1, int(stats.TotalConns-idle)
+	idle, inUse, pipelines := s.countConnections(key)
+	left := idle + 1
 	results := make(chan checkedConn, left)
 	next := time.NewTimer(pingStagger)
 	defer next.Stop()
@@ -71,7 +68,7 @@ func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
 				pending++
 				go func() { // the Redis client's timeouts bound this goroutine
 					start := time.Now()
-					conn := s.checkConnection(key)
+					conn := s.checkConnection(key, pipelines)
 					conn.took = time.Since(start)
 					results <- conn
 				}()
@@ -100,7 +97,36 @@ func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
 
 var errUnwanted = errors.New("holdfast: no caller is waiting for the command")
 
-// checkConnection sends a PING on the next connection in the pool.
+// countConnections counts the pooled connections to the server of key. pipelines reports
+// whether some are in a separate pool for pipelines, which go-redis has by default since 9.23.
+func (s *Sender) countConnections(key string) (idle, inUse int, pipelines bool) {
+	var stats redis.PoolStats
+	if node, err := s.Topology.nodeOf(key); node != nil {
+		stats = *node.PoolStats() // in 9.22, those of a cluster client omit the second pool
+	} else if err == nil {
+		stats = s.Topology.PoolStats()
+	}
+	add := func(totalConns, idleConns uint32) {
+		// IdleConns briefly wraps around if a connection is reused before go-redis has counted
+		// its return.
+		n := min(idleConns, totalConns)
+		idle, inUse = idle+int(n), inUse+int(totalConns-n)
+	}
+	add(stats.TotalConns, stats.IdleConns)
+	if p := stats.PipelineStats; p != nil && p.TotalConns > 0 && !s.dedicatesConnections() {
+		add(p.TotalConns, p.IdleConns)
+		pipelines = true
+	}
+	return idle, inUse, pipelines
+}
+
+// dedicatesConnections reports whether checkConnection returns the connection that it tested.
+func (s *Sender) dedicatesConnections() bool {
+	return s.Topology.plain != nil && !HasStreamingLeaks(s.Topology.plain)
+}
+
+// checkConnection sends a PING on the next connection in the pool and, if pipelines is set, on
+// the next one in the pool for pipelines.
 //
 // Commands that are sent through the result must pass all hooks of the Redis client.
 // Otherwise a hook that rewrites keys would be skipped, and a duplicate would lock a
@@ -108,9 +134,9 @@ var errUnwanted = errors.New("holdfast: no caller is waiting for the command")
 // The nodes of a cluster client do not have its hooks. For a cluster client or a wrapper
 // type, the result is the whole client, whose pool hands out the most recently returned
 // connection first. The same applies if a dedicated connection could leak.
-func (s *Sender) checkConnection(key string) checkedConn {
+func (s *Sender) checkConnection(key string, pipelines bool) checkedConn {
 	t := s.Topology
-	if node := t.plain; node != nil && !HasStreamingLeaks(node) {
+	if node := t.plain; s.dedicatesConnections() {
 		if err := s.connectOnce(node); err != nil {
 			return failedConn(err)
 		}
@@ -122,14 +148,18 @@ func (s *Sender) checkConnection(key string) checkedConn {
 		return checkedConn{processor: conn, close: func() { _ = conn.Close() }}
 	}
 	var target processor = t.rdb
-	if t.cluster != nil {
+	if t.nodes != nil {
 		node, err := t.nodeOf(key)
 		if err != nil {
 			return failedConn(err)
 		}
 		target = node
 	}
-	if err := ping(s.BackgroundContext, target); err != nil {
+	err := ping(s.BackgroundContext, target)
+	if err == nil && pipelines {
+		err = pingPipelined(s.BackgroundContext, target)
+	}
+	if err != nil {
 		return failedConn(err)
 	}
 	return checkedConn{processor: t.rdb, close: func() {}}
@@ -140,7 +170,18 @@ func (s *Sender) checkConnection(key string) checkedConn {
 func ping(ctx context.Context, to processor) error {
 	cmd := newCommand(ctx, "ping")
 	process(ctx, to, cmd)
-	if err := cmd.Err(); err != nil && !isReply(err) || redis.IsAuthError(err) {
+	return pingError(cmd.Err())
+}
+
+// pingPipelined is ping on a connection that go-redis uses for pipelines.
+func pingPipelined(ctx context.Context, to processor) error {
+	cmd := newCommand(ctx, "ping")
+	process(ctx, to, cmd, newCommand(ctx, "ping"))
+	return pingError(cmd.Err())
+}
+
+func pingError(err error) error {
+	if err != nil && !isReply(err) || redis.IsAuthError(err) {
 		return err
 	}
 	return nil

@@ -27,6 +27,16 @@ func ClusterOf(rdb redis.UniversalClient) *redis.ClusterClient {
 	return soleClient[redis.ClusterClient](rdb)
 }
 
+// ShardsOf is ClusterOf for a client with its own slot map, and returns nil for any other. The
+// servers of such a client do not relay messages to each other, so a channel must be used on
+// the server of its slot.
+func ShardsOf(rdb redis.UniversalClient) *redis.ClusterClient {
+	if cluster := ClusterOf(rdb); cluster != nil && cluster.Options().ClusterSlots != nil {
+		return cluster
+	}
+	return nil
+}
+
 // ReloadSlots makes a cluster client reload its slot map in the background.
 func (t *Topology) ReloadSlots() {
 	if t.nodes != nil {

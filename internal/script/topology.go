@@ -83,9 +83,7 @@ func (t *Topology) UsesSlots() bool { return t.bySlot.Load() }
 
 // RelaysMessages reports whether a subscriber gets a published message on every server of the
 // Redis client, as in a cluster. It is false if that is unknown.
-func (t *Topology) RelaysMessages() bool {
-	return t.UsesSlots() && (t.nodes == nil || t.nodes.Options().ClusterSlots == nil)
-}
+func (t *Topology) RelaysMessages() bool { return t.UsesSlots() && ShardsOf(t.rdb) == nil }
 
 // IsProxied reports whether a probe has found a proxy.
 func (t *Topology) IsProxied() bool { return t.proxied.Load() }

@@ -145,7 +145,7 @@ func (t *Topology) Mode() string {
 // credentials. Only the Redis client's own timeouts bound it.
 func (t *Topology) DetectMode() error {
 	if t.mode.Load() == nil {
-		if reply, err := t.rdb.Do(t.background, "HELLO").Result(); !t.recordHello(reply, err) {
+		if reply, err := Do(t.background, t.rdb, "HELLO").Result(); !t.recordHello(reply, err) {
 			return err
 		}
 	}

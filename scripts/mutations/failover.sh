@@ -92,6 +92,6 @@ mutate "recent owners: a reentry is missed" TestPollsVisitOnlyOwners internal/ho
 
 # Credential providers.
 mutate "streaming credentials: a dedicated connection" TestFindConnectionReturnsItsConnections internal/script/connection.go \
-	" && !HasStreamingLeaks(node)" ""
+	" && !HasStreamingLeaks(s.Topology.plain)" ""
 mutate "streaming credentials: an idle session ends" TestWaitsRetainNoConnections pubsub/session.go \
 	" && !s.server.keepIdle" ""

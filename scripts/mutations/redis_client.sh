@@ -1,0 +1,28 @@
+# Bugs in the use of the application's Redis client. scripts/mutations.sh defines mutate.
+
+# A frozen cluster master.
+frozen=TestEveryClientFindsThePromotedReplicaOfAFrozenMaster
+mutate "slot map: silence causes no reload" TestAClientWithoutAReadTimeoutLeavesAFrozenMaster \
+	internal/script/workers.go "p.reloadSlotsIfSilent()" ""
+mutate "slot map: a reload waits for the frozen node" $frozen/new \
+	internal/script/slot_map.go "minSlotQueryLimit = time.Second" "minSlotQueryLimit = time.Hour"
+mutate "slot map: older nodes have no limit" $frozen/used \
+	internal/script/slot_map.go "t.slotQueries.coverOlderNodes(t.background, t.nodes)" ""
+mutate "slot map: the nodes of a wrapped client share workers" $frozen/wrapped \
+	internal/script/sender.go "if t.nodes == nil {" "if t.cluster == nil {"
+mutate "slot map: a slow cluster counts as frozen" TestASlowClusterGetsNoQueriesForItsSlotMap \
+	internal/script/workers.go "p.silentSince = time.Now()" "p.silentSince = t.start.Add(-time.Hour)"
+mutate "slot map: the limit never grows" TestASlowClusterGetsNoQueriesForItsSlotMap \
+	internal/script/slot_map.go "l.limit.Store(int64(2 * limit))" ""
+
+# Hooks, pools and own slot maps.
+mutate "client: a command's text has no space" TestTheTextOfEveryCommandHasASpace \
+	internal/script/command.go 'c.Cmd.String() + ": "' "c.Cmd.String()"
+mutate "client: a probe's text has no space" TestTheTextOfEveryCommandHasASpace \
+	internal/script/command.go 'cmd.SetVal("")' ""
+mutate "client: the pool for pipelines is not verified" TestLocksAreAcquiredAfterThePoolForPipelinesHasDied \
+	internal/script/connection.go "err == nil && pipelines" "false"
+mutate "client: an own slot map has one subscriber" TestNotificationsArriveWithAnOwnSlotMap \
+	pubsub/server.go "f.shards = script.ShardsOf(f.rdb)" ""
+mutate "client: a force-unlock is published on any server" TestNotificationsArriveWithAnOwnSlotMap \
+	internal/presence/force_unlock.go "to = node" "_ = node"
