@@ -189,6 +189,9 @@ func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
 
 // Renewal returns the operation with which the watchdog renews the queue entry.
 func (w *fairWaiter) Renewal() script.Op {
+	if w.a.backend.Running.Err() != nil { // the waiter is blocked in the application's code
+		return script.Op{}
+	}
 	op := w.queueOp(QueueEntry{Renew: true})
 	op.Priority = script.IdleUpkeep
 	if w.waiterLease < defaultWaiterLease {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -46,7 +47,7 @@ func newWatch(call ...*acquisition) *Watch {
 		w.add(a, carrier, traced)
 	}
 	if slices.ContainsFunc(w.waits, func(wait clientWait) bool { return wait.Abort != nil }) {
-		waitCtx, cancel := context.WithCancel(first.waitCtx)
+		waitCtx, cancel := context.WithCancel(relay.Wrap(first.waitCtx)) // the monitor may cancel it
 		w.cancelWait = cancel
 		for _, a := range call {
 			a.waitCtx = waitCtx

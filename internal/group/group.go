@@ -43,6 +43,18 @@ func Members(part Part) []*engine.Lock {
 	return g.Locks
 }
 
+// backends returns the distinct backends of the members' clients.
+func (g *Group) backends() (backends []*backend.Backend) {
+	for _, part := range g.Parts {
+		for _, l := range Members(part) {
+			if b := engine.EngineOf(l).Backend; !slices.Contains(backends, b) {
+				backends = append(backends, b)
+			}
+		}
+	}
+	return backends
+}
+
 // Lock implements [locking.Lock.Lock] for multi and quorum locks.
 func (g *Group) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
 	var site callsite.Site

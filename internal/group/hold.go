@@ -356,10 +356,9 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		return nil
 	}
 	var span tracing.Release
-	guard := holding.GuardUnlock(h.firstBackend(), func() error { return h.unlock(context.Background()) })
+	guard := h.life.GuardUnlock(&h.mu, h.group.backends(), func() error { return h.unlock(context.Background()) })
 	defer func() { // also runs if ctx or the tracer panics
 		guard.End()
-		h.life.EndUnlock(&h.mu)
 		span.End(err)
 	}()
 	h.mu.Lock()

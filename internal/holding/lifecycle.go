@@ -235,7 +235,8 @@ func (l *Lifecycle) BeginUnlock(mu *sync.Mutex) bool {
 }
 
 // EndUnlock marks the first Unlock as finished and wakes the others. It then ends the span if
-// the hold was unlocked. The tracer may block there, or call Unlock again.
+// the hold was unlocked. The tracer may block there, or call Unlock again. EndUnlock is
+// idempotent.
 func (l *Lifecycle) EndUnlock(mu *sync.Mutex) {
 	mu.Lock()
 	if l.unlockState.Swap(unlocked) == unlockingWithWaiters {

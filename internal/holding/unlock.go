@@ -31,13 +31,12 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		return nil
 	}
 	var span tracing.Release
-	guard := GuardUnlock(o.backend, func() error {
+	guard := h.lifecycle.GuardUnlock(&o.mu, []*backend.Backend{o.backend}, func() error {
 		deadline := newUnlockDeadline(context.Background())
 		return h.unlock(&deadline)
 	})
 	defer func() { // also runs if ctx or the tracer panics
 		guard.End()
-		h.lifecycle.EndUnlock(&o.mu)
 		span.End(err)
 	}()
 	if o.backend.Tracer != nil {

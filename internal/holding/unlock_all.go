@@ -27,14 +27,10 @@ const optionalReleaseWait = 500 * time.Millisecond
 // others when their reentrant acquire has finished, and each is retried separately. An
 // owner with remaining holds is unreserved as soon as its own release gets a reply.
 func UnlockAll(ctx context.Context, holds []*Hold, required, sufficient int) []error {
-	for _, h := range holds {
-		h.owner.backend.Background.Add() // the Close of each member's client waits
-	}
 	a := releaseAll(newUnlockDeadline(ctx), holds, required, sufficient, false)
 	errs := make([]error, len(holds))
 	for i := range a.members {
 		m := &a.members[i]
-		m.h.owner.backend.Background.Remove()
 		errs[i] = m.h.MemberError(backend.PublicError(m.err))
 	}
 	return errs

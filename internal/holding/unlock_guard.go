@@ -24,8 +24,12 @@ const maxUnlockDelay = time.Second
 // one of the two releases runs, in the usual way. If the guard fires needlessly, as after a
 // process pause, Unlock only loses its deadline and the spans of its Redis commands.
 type UnlockGuard struct {
-	backend  *backend.Backend
+	life     *Lifecycle
+	mu       *sync.Mutex // guards life
+	backends []*backend.Backend
+	single   [1]*backend.Backend // avoids an allocation for backends
 	fallback func() error
+	watchdog *watchdog.Watchdog
 	entry    watchdog.Entry
 
 	begun        atomic.Bool    // one of the releases has begun
@@ -33,13 +37,20 @@ type UnlockGuard struct {
 	fallbackErr  error
 }
 
-// GuardUnlock returns the guard of an Unlock that has just begun. fallback releases the hold
-// without calling the application. The caller must defer End.
-func GuardUnlock(b *backend.Backend, fallback func() error) *UnlockGuard {
-	g := &UnlockGuard{backend: b, fallback: fallback}
+// GuardUnlock returns the guard of an Unlock for which BeginUnlock has returned true. backends
+// are those of the hold's clients. fallback releases the hold without calling the application.
+// The caller must defer End.
+func (l *Lifecycle) GuardUnlock(mu *sync.Mutex, backends []*backend.Backend, fallback func() error) *UnlockGuard {
+	g := &UnlockGuard{life: l, mu: mu, fallback: fallback, watchdog: backends[0].Watchdog}
+	g.backends = append(g.single[:0], backends...)
 	g.fallbackDone.Add(1)
-	b.Background.Add()
-	b.Watchdog.Put(&g.entry, g, watchdog.Schedule{Deadline: time.Now().Add(maxUnlockDelay)})
+	for _, b := range backends {
+		// A quorum hold outlives a closed client. The Close of any other now waits for g.
+		if b.Background.Add(); b.Running.Err() == nil {
+			g.watchdog = b.Watchdog
+		}
+	}
+	g.watchdog.Put(&g.entry, g, watchdog.Schedule{Deadline: time.Now().Add(maxUnlockDelay)})
 	return g
 }
 
@@ -53,26 +64,33 @@ func (g *UnlockGuard) Release(release func() error) error {
 	return g.run(release)
 }
 
-// End runs the fallback if no release has begun, which means that Unlock is panicking.
+// End finishes the Unlock. It first runs the fallback if no release has begun, which means that
+// Unlock is panicking.
 func (g *UnlockGuard) End() {
 	if !g.begun.Swap(true) {
 		_ = g.run(g.fallback)
 	}
+	g.life.EndUnlock(g.mu)
 }
 
 // Lapsed implements watchdog.Lease. It starts the fallback.
 func (g *UnlockGuard) Lapsed() {
 	if !g.begun.Swap(true) {
-		go func() { // bounded by maxUnlockWait
+		go func() { // the release is bounded by maxUnlockWait
 			defer g.fallbackDone.Done()
 			g.fallbackErr = g.run(g.fallback)
+			g.life.EndUnlock(g.mu) // other calls of Unlock need not wait for the blocked one
 		}()
 	}
 }
 
 func (g *UnlockGuard) run(release func() error) error {
-	g.backend.Watchdog.Remove(&g.entry)
-	defer g.backend.Background.Remove()
+	g.watchdog.Remove(&g.entry)
+	defer func() {
+		for _, b := range g.backends {
+			b.Background.Remove()
+		}
+	}()
 	return release()
 }
 

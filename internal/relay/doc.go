@@ -10,7 +10,8 @@
 // These are all the places where the library calls such code:
 //
 //	logger          always in Relay.Logs
-//	tracer          in the traced call; Relay.Spans ends the holds that no Unlock has ended
+//	tracer          in the traced call; Relay.Spans ends the holds that no Unlock has ended,
+//	                and the monitor adds the holder to the span of a long wait
 //	meter           in the measured call; Relay.Metrics records everything else
 //	metric names    in an acquiring call, before it sends anything
 //	retry and       in the call that pauses, or in the goroutine that serves a rate limiter's
@@ -19,9 +20,10 @@
 //	hooks, dialer   wherever a command is sent, which the watchdog never does itself
 //	name mapper     when a lock is created, and like a hook for the library's own keys
 //
-// A call that blocks in such code keeps what it has acquired, as blocked work does. Unlock is
-// the exception, because the work is finished: its release goes ahead without it (see
-// holding.UnlockGuard). Close waits for blocked calls and queues only for a limited time.
+// A call that blocks in such code keeps what it has acquired, as blocked work does, and keeps
+// its place ahead of other waiters. Unlock is the exception, because the work is finished: its
+// release goes ahead without it (see holding.UnlockGuard). Close waits for blocked calls and
+// queues only for a limited time.
 //
 // Accessors, such as Error of an error and SpanContext of a span, are assumed not to block.
 package relay

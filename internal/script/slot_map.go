@@ -104,7 +104,7 @@ const minSlotQueryLimit = time.Second
 // The limit doubles with each query that exceeds it, and then stays at twice the time of the
 // latest reply. A slow cluster therefore still delivers its map, after a few extra queries.
 type slotQueryLimit struct {
-	limit      atomic.Int64 // a time.Duration; at least minSlotQueryLimit applies
+	limit      atomic.Int64 // a time.Duration; 0 until the client has a map, without which it would fail
 	olderNodes sync.Once
 }
 
@@ -178,19 +178,21 @@ func querySlots[V any](ctx context.Context, l *slotQueryLimit, send redis.Proces
 	}
 	ctx, cancel := context.WithCancel(context.WithValue(ctx, limitedKey{}, true))
 	defer cancel() // stops go-redis's retries
-	start, limit := time.Now(), max(minSlotQueryLimit, time.Duration(l.limit.Load()))
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
+	start, limit := time.Now(), time.Duration(l.limit.Load())
+	var timeout <-chan time.Time
+	if limit > 0 {
+		timeout = time.After(limit)
+	}
 	done := make(chan error, 1)
 	go func() { done <- Recovered(func() error { return send(ctx, spare) }) }() // bounded by the Redis client's timeouts
 	select {
 	case err := <-done:
 		if err == nil {
-			l.limit.Store(int64(2 * time.Since(start)))
+			l.limit.Store(int64(max(minSlotQueryLimit, 2*time.Since(start))))
 			cmd.SetVal(spare.Val())
 		}
 		return err
-	case <-timer.C:
+	case <-timeout:
 		l.limit.Store(int64(2 * limit))
 		return errSlotQueryTimeout
 	}
