@@ -130,8 +130,9 @@ func refuse(name string, left *atomic.Int32) redis.Hook {
 	})
 }
 
-// survivesBlockedHook blocks every command after the acquires, and HELLO from the start, so
-// that the publish mode stays unknown on a plain client.
+// survivesBlockedHook blocks every command after the acquires, and HELLO from the start,
+// so that the publish mode stays unknown on a plain client. The watchdog must not wait
+// for that mode when it releases the members of a lost quorum hold.
 func survivesBlockedHook(f *fixture, open holdOpener) {
 	gate, hello := new(hostfault.Gate), new(hostfault.Gate)
 	defer gate.Open()
@@ -140,7 +141,8 @@ func survivesBlockedHook(f *fixture, open holdOpener) {
 		hello.Block()
 	}
 	mine := f.clientsWithHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
-		if args := cmds[0].Args(); len(args) == 1 && args[0] == "HELLO" {
+		_, handshake := cmds[0].(*redis.MapStringInterfaceCmd) // go-redis's own HELLO
+		if strings.EqualFold(cmds[0].Name(), "hello") && !handshake {
 			hello.Pass()
 		}
 		gate.Pass()
