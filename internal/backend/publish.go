@@ -52,11 +52,12 @@ type PublishMode struct {
 	// mu, and no method waits for a probe.
 	Resolved atomic.Bool
 
-	mu        sync.Mutex
-	detection               // provisional until Resolved is set
-	probeDone chan struct{} // closed when the running probe ends; nil if none runs
-	probeErr  error         // the error of the latest probe
-	nextProbe time.Time     // callers that can do without a probe start none earlier
+	mu         sync.Mutex
+	detection                // provisional until Resolved is set
+	probeDone  chan struct{} // closed when a running probe ends; nil if none runs
+	probeStart time.Time     // of the latest probe
+	probeErr   error         // the error of the latest probe
+	nextProbe  time.Time     // callers that can do without a probe start none earlier
 }
 
 // A detection is the result of a probe.
@@ -142,14 +143,26 @@ func (p *PublishMode) ReleaseCommand() string {
 	return command
 }
 
+// probeInterval is the time between probes that fail or get no reply.
+const probeInterval = time.Second
+
 // startProbe starts a probe unless one is running. The probe has its own goroutine, so
 // that an unresponsive server cannot block a caller whose context is done. p.mu must be
 // held.
+//
+// A cluster client may have sent the running probe to a frozen node, and no acquire can begin
+// without a command. It therefore starts another after probeInterval.
 func (p *PublishMode) startProbe() {
-	if p.probeDone == nil {
+	switch {
+	case p.probeDone == nil:
 		p.probeDone = make(chan struct{})
-		go p.probe() // bounded by the Redis client's timeouts
+	case p.command == "" && time.Since(p.probeStart) >= probeInterval && script.ClusterOf(p.rdb) != nil:
+		p.topology.ReloadSlots()
+	default:
+		return
 	}
+	p.probeStart = time.Now()
+	go p.probe() // bounded by the Redis client's timeouts
 }
 
 // awaitProbe returns the final command, starting a probe if necessary. It returns the
@@ -182,13 +195,18 @@ func (p *PublishMode) probe() {
 	found, err := p.detect(unsampledContext)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.probeErr, p.nextProbe = err, time.Now().Add(time.Second)
+	if p.Resolved.Load() { // by a concurrent probe
+		return
+	}
+	p.probeErr, p.nextProbe = err, time.Now().Add(probeInterval)
 	if err == nil {
 		p.detection = found
 		p.Resolved.Store(true)
 	}
-	close(p.probeDone)
-	p.probeDone = nil
+	if p.probeDone != nil {
+		close(p.probeDone)
+		p.probeDone = nil
+	}
 }
 
 // detect queries the server. It turns a panic in a hook of the Redis client into an

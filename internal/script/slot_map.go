@@ -104,7 +104,9 @@ const minSlotQueryLimit = time.Second
 // The limit doubles with each query that exceeds it, and then stays at twice the time of the
 // latest reply. A slow cluster therefore still delivers its map, after a few extra queries.
 type slotQueryLimit struct {
-	limit      atomic.Int64 // a time.Duration; 0 until the client has a map, without which it would fail
+	// limit is a time.Duration. It is 0, or no limit, until the client has its first map,
+	// because the application's commands would otherwise fail on a slow connection.
+	limit      atomic.Int64
 	olderNodes sync.Once
 }
 
@@ -128,6 +130,7 @@ func limitSlotQueries(cluster *redis.ClusterClient) *slotQueryLimit {
 // background. That costs one reload. Other nodes get the hook a second time, which is harmless.
 func (l *slotQueryLimit) coverOlderNodes(ctx context.Context, cluster *redis.ClusterClient) {
 	l.olderNodes.Do(func() {
+		l.limit.CompareAndSwap(0, int64(minSlotQueryLimit))
 		go func() { // bounded by the Redis client's timeouts
 			_ = Recovered(func() error {
 				return cluster.ForEachShard(ctx, func(_ context.Context, node *redis.Client) error {

@@ -14,6 +14,10 @@ mutate "slot map: a slow cluster counts as frozen" TestASlowClusterGetsNoQueries
 	internal/script/workers.go "p.silentSince = time.Now()" "p.silentSince = t.start.Add(-time.Hour)"
 mutate "slot map: the limit never grows" TestASlowClusterGetsNoQueriesForItsSlotMap \
 	internal/script/slot_map.go "l.limit.Store(int64(2 * limit))" ""
+mutate "slot map: the first one has a limit" TestTheFirstSlotMapMayTakeLong \
+	internal/script/slot_map.go "time.Duration(l.limit.Load())" "max(minSlotQueryLimit, time.Duration(l.limit.Load()))"
+mutate "slot map: the publish probe stays with the frozen node" TestAFirstLockIsAcquiredDespiteAFrozenMaster \
+	internal/backend/publish.go ">= probeInterval" ">= time.Hour"
 
 # Hooks, pools and own slot maps.
 mutate "client: a command's text has no space" TestTheTextOfEveryCommandHasASpace \

@@ -146,6 +146,48 @@ func TestEveryClientFindsThePromotedReplicaOfAFrozenMaster(t *testing.T) {
 	}
 }
 
+// The clients have sent no command of their own when a master freezes, so their probe for the
+// publish command may go to that master.
+func TestAFirstLockIsAcquiredDespiteAFrozenMaster(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"new", "wrapped"} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			c := newStaticCluster(t)
+			shards := c.shards.Load()
+			var locks []holdfast.Lock
+			for i := range 4 {
+				rdb := c.dial()
+				locks = append(locks, c.NewClient(clusterClients[name](c.Env, rdb)).RLock(fmt.Sprint("{b}", i)))
+				c.WantError("SET", rdb.Set(c.Ctx(), "{b}app", 1, 0).Err(), nil)
+			}
+			c.WantError("freezing", shards[0][0].Pause(), nil)
+			defer shards[0][0].Resume()
+			time.AfterFunc(4*time.Second, func() { c.shards.Store(&[2][]*redistest.Server{shards[0][1:], shards[1]}) })
+			var wg sync.WaitGroup
+			for _, lock := range locks {
+				wg.Go(func() {
+					if _, err := lock.TryLock(t.Context(), 9*time.Second, time.Second); err != nil {
+						t.Errorf("got %v, want the lock within 5s of the promotion", err)
+					}
+				})
+			}
+			wg.Wait()
+		})
+	}
+}
+
+// The only node that the client knows takes over a second for the first slot map.
+func TestTheFirstSlotMapMayTakeLong(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		c := newStaticCluster(t)
+		c.shards.Load()[1][0].SetRoundTrip(1100 * time.Millisecond)
+		rdb := c.dial()
+		c.NewClient(rdb)
+		c.WantError("the application's SET", rdb.Set(c.Ctx(), "{b}app", 1, 0).Err(), nil)
+	})
+}
+
 // No command fails, so only the master's silence can cause a reload.
 func TestAClientWithoutAReadTimeoutLeavesAFrozenMaster(t *testing.T) {
 	t.Parallel()
