@@ -28,6 +28,10 @@ mutate "host: Unlock calls a waiter's context" TestAWaitersBlockedContextDoesNot
 	internal/engine/wait_local.go $'select {\n\tcase <-a.done:' $'select {\n\tcase <-a.ctx.Done():'
 mutate "host: the guard of an Unlock never fires" 'TestRLockConformance/^redis$/blocked_span_processor' \
 	internal/holding/unlock_guard.go "const maxUnlockDelay = time.Second" "const maxUnlockDelay = time.Hour"
+mutate "host: the guard uses a closed client's watchdog" TestABlockedUnlockReleasesAQuorumLockWhoseFirstClientIsClosed \
+	internal/holding/unlock_guard.go "g.watchdog = b.Watchdog" ""
+mutate "host: a second Unlock waits for a blocked one" TestASecondUnlockDoesNotWaitForABlockedOne \
+	internal/holding/unlock_guard.go "g.life.EndUnlock(g.mu) //" "//"
 mutate "host: a release calls the retry policy inline" 'TestRLockConformance/^redis$/blocked_retry_policy' \
 	internal/holding/unlock.go "backend.Cancelable(ctx, func() time.Duration { return pauses.Next(o.backend.Retry) })" \
 	"pauses.Next(o.backend.Retry), true"
@@ -36,7 +40,11 @@ mutate "host: a lost hold's release waits for the probe" TestABlockedProbeDoesNo
 
 # Close.
 mutate "host: Close does not wait for a release" TestCloseWaitsForAnUnlockInFlight \
-	internal/holding/unlock_guard.go "defer g.backend.Background.Remove()" "g.backend.Background.Remove()"
+	internal/holding/unlock_guard.go $'defer func() {\n\t\tfor _, b' $'func() {\n\t\tfor _, b'
+mutate "host: only the first member's Close waits" TestTheCloseOfAnyMemberWaitsForABlockedUnlock \
+	internal/group/hold.go "h.group.backends()" "h.group.backends()[:1]"
+mutate "host: a closed client renews a queue entry" TestAClosedClientDoesNotRenewTheQueueEntryOfABlockedWaiter \
+	internal/engine/wait_fair.go "w.a.backend.Running.Err() != nil { // the waiter" "false { //"
 mutate "host: Close does not wait for a transfer" TestCloseWaitsForATransferInFlight \
 	internal/holding/transfer.go $'defer func() {\n\t\to.backend.Background.Remove()' $'o.backend.Background.Remove()\n\tdefer func() {'
 mutate "host: Close does not flush" TestCloseWaitsForTheSpansOfAWorkingExporter \
