@@ -325,7 +325,7 @@ func firstMessage(args []ast.Expr) []string {
 		}
 		if literal, ok := arg.(*ast.BasicLit); ok && literal.Kind == token.STRING {
 			if text, err := strconv.Unquote(literal.Value); err == nil {
-				return []string{"holdfast: " + text}
+				return []string{"holdfast: " + strings.TrimPrefix(text, "holdfast: ")} // a direct call of slog has it
 			}
 		}
 	}
