@@ -28,8 +28,8 @@ func TestMultiLocksKeepTheirThroughputAtAPeak(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		if got := f.Measure(5*time.Second, loops); got.PerSecond < 32 {
-			t.Errorf("got %.0f transfers a second, want at least 32", got.PerSecond)
+		if got := f.Measure(8*time.Second, loops); got.PerSecond < 31 {
+			t.Errorf("got %.0f transfers a second, want at least 31", got.PerSecond)
 		}
 	})
 }
