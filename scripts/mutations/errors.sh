@@ -22,8 +22,10 @@ panic="out of range" mutate "errors: the length of a reply is not checked" TestN
 	internal/script/call.go "if len(r.Values) < n {" "if false {"
 mutate "errors: a forecast accepts a rate of zero" TestAForecastNeedsAPositiveRateAndInterval \
 	ratelimiter/forecast.go "o.quota.rate <= 0" "o.quota.rate < 0"
-panic="a bug in user code" mutate "errors: a panic in PoolStats ends the process" TestPanicWhileLocatingAClusterNodeIsAnError \
-	internal/script/connection.go "Topology.PoolStats()" "Topology.rdb.PoolStats()"
+panic="a bug in user code" mutate "errors: a panic in PoolStats ends the process" TestPanicInPoolStatsDoesNotFailALock \
+	internal/script/topology.go "defer func() { _ = recover() }()" ""
+panic="a bug in user code" mutate "errors: a panic while locating a node ends the process" TestPanicWhileLocatingAClusterNodeIsAnError \
+	internal/script/topology.go $'defer Recover(&err)\n\treturn t.nodes.MasterForKey' "return t.nodes.MasterForKey"
 mutate "errors: a malformed frame leaks its connection" TestAMalformedFrameReplacesTheConnectionWithoutLeakingIt \
 	internal/script/panic.go ".newMessage(" ".renamed("
 panic="out of range" mutate "errors: setting permits indexes a missing result" TestEveryCallSurvivesRepliesOfAnotherScript \

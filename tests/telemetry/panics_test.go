@@ -285,8 +285,14 @@ func TestPanicWhileLocatingAClusterNodeIsAnError(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		inMapper bool // otherwise in ClusterOptions.ClusterSlots
+		wrapped  bool // in a client type of the application
 		options  []holdfast.Option
-	}{{"slots", false, nil}, {"slots with a recovery delay", false, delay}, {"name mapper", true, delay}} {
+	}{
+		{name: "slots"},
+		{name: "slots of a wrapped client", wrapped: true},
+		{name: "slots with a recovery delay", options: delay},
+		{name: "name mapper", inMapper: true, options: delay},
+	} {
 		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			z, f, node := &fixture.Env{T: t}, new(fault), redistest.StartClusterNode(t)
 			options := &redis.ClusterOptions{
@@ -302,7 +308,10 @@ func TestPanicWhileLocatingAClusterNodeIsAnError(t *testing.T) {
 					return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: node.Addr()}}}}, nil
 				}
 			}
-			rdb := redistest.NewClusterClient(options)
+			var rdb redis.UniversalClient = redistest.NewClusterClient(options)
+			if row.wrapped {
+				rdb = fixture.WrappedClient{UniversalClient: rdb}
+			}
 			t.Cleanup(func() { _ = rdb.Close() })
 			mapper := holdfast.WithNameMapper(func(name string) string {
 				if row.inMapper {
@@ -324,4 +333,28 @@ func TestPanicWhileLocatingAClusterNodeIsAnError(t *testing.T) {
 			z.MustUnlock(z.MustLock(lock))
 		})
 	}
+}
+
+// faultyPoolStats is an application's client type whose PoolStats panics.
+type faultyPoolStats struct {
+	redis.UniversalClient
+	f *fault
+}
+
+func (c faultyPoolStats) PoolStats() *redis.PoolStats {
+	c.f.trigger()
+	return c.UniversalClient.PoolStats()
+}
+
+// The client reads the pool's statistics to notice a failover. Locks work without them.
+func TestPanicInPoolStatsDoesNotFailALock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z, f := fixture.New(t), new(fault)
+		c := z.NewClient(faultyPoolStats{z.Dial(z.Server.Addr()), f})
+		f.armed.Store(true)
+		h := z.MustLock(c.RLock("orders"))
+		f.await(t)
+		z.MustUnlock(h)
+	})
 }
