@@ -48,7 +48,7 @@ mutate "outage: short waits do not add up" TestAnOutageIsLoggedWhileItLastsAndIt
 
 # The number of traced requests of a multi or quorum lock.
 mutate "group trace: probes are traced" TestAWaitingGroupTracesAtMostTenRequests/quorum \
-	internal/group/group.go "backend.Unsampled(relay.Wrap(ctx))" "ctx"
+	internal/group/group.go "backend.Unsampled(relay.Wrap(ctx))" "relay.Wrap(ctx)"
 mutate "group trace: each member has its own limit" TestAWaitingGroupTracesAtMostTenRequests/many \
 	internal/backend/hook_context.go ", shared: requests" ""
 mutate "group trace: every member's request is traced" TestAMultiLockTracesTheRequestsOfTenMembers \
