@@ -39,8 +39,8 @@
 // A duplicate helps if a connection is dead, and does harm if the server is saturated.
 // Three rules keep overload from feeding itself:
 //
-//   - Nothing is sent again while a send is queued in the client, or is no later than
-//     the server's recent replies (see script.Call.OnSchedule).
+//   - Nothing is sent again while a send is queued for the key's server, or is no later
+//     than the server's recent replies (see script.Call.OnSchedule).
 //   - A duplicate waits for the reply to a PING, and is dropped if an earlier send has
 //     been answered by then.
 //   - The duplicates of Exec are charged to the server's budget. A retry is free if all

@@ -122,15 +122,18 @@ func (l *latency) allowance() time.Duration {
 //
 // A call whose worker is searching for a verified connection counts as sent, because that
 // search may take long and another call may find a connection sooner.
+//
+// A call for its key's former server is always late. A frozen master may block all its workers,
+// and commands that go-redis redirects after a timeout make it look merely slow.
 func (c *Call) OnSchedule(left time.Duration) bool {
 	p := c.pool
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case c.state == callDone, c.state == callWithdrawn:
+	if c.state == callDone || c.state == callWithdrawn {
+		p.mu.Unlock()
 		return false
-	case !c.hasWorker:
-		return true
 	}
-	return time.Since(c.waitingSince) < min(p.latency.allowance(), left)
+	key := c.ops[0].Keys[0]
+	early := !c.hasWorker || time.Since(c.waitingSince) < min(p.latency.allowance(), left)
+	p.mu.Unlock()
+	return early && p.sender.Topology.ServerOf(key) == p.server
 }

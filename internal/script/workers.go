@@ -33,6 +33,7 @@ const (
 // A workerPool is the queue of calls for one server and the batch workers that send them.
 type workerPool struct {
 	sender *Sender
+	server string // see Topology.ServerOf
 
 	wake chan struct{} // wakes an idle worker; capacity 1
 	// keepIdle makes workers wait for more work instead of exiting. It is false for the

@@ -1,9 +1,12 @@
 package script
 
 import (
+	"context"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,7 +14,43 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
+
+// All workers of a server are blocked, as by a frozen master, when its slots move.
+func TestACallQueuedForAFormerServerIsLate(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		var master atomic.Pointer[redistest.Server]
+		master.Store(redistest.Start(t))
+		rdb := redistest.NewClusterClient(&redis.ClusterOptions{
+			ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
+				return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: master.Load().Addr()}}}}, nil
+			},
+			Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return simnet.Dial(ctx, network, master.Load().Addr())
+			},
+		})
+		t.Cleanup(func() { _ = rdb.Close() })
+		s := newSender(t, rdb)
+		awaitReplies(t, s.Start(op(add, "k", "first"))) // loads the slot map
+		pool := s.poolFor("k")
+		pool.mu.Lock()
+		pool.active += maxWorkers
+		pool.mu.Unlock()
+		c := s.Start(op(add, "k", "queued"))
+		defer c.Withdraw()
+		if !c.OnSchedule(0) {
+			t.Fatal("OnSchedule before the move: got false, want true")
+		}
+		master.Store(redistest.Start(t))
+		s.Topology.ReloadSlots()
+		time.Sleep(time.Second)
+		if c.OnSchedule(0) {
+			t.Error("OnSchedule after the move: got true, want false")
+		}
+	})
+}
 
 // A queued call can be withdrawn, even twice. It then drops its references, runs no
 // OnDone callback and never reaches Redis, while a later call does. A finished call

@@ -4,6 +4,8 @@
 frozen=TestEveryClientFindsThePromotedReplicaOfAFrozenMaster
 mutate "slot map: silence causes no reload" TestAClientWithoutAReadTimeoutLeavesAFrozenMaster \
 	internal/script/workers.go "p.reloadSlotsIfSilent()" ""
+mutate "slot map: a call waits for a worker of the former master" TestACallQueuedForAFormerServerIsLate \
+	internal/script/latency.go "ServerOf(key) == p.server" 'ServerOf(key) != ""'
 mutate "slot map: a reload waits for the frozen node" $frozen/new \
 	internal/script/slot_map.go "minSlotQueryLimit = time.Second" "minSlotQueryLimit = time.Hour"
 mutate "slot map: older nodes have no limit" $frozen/used \

@@ -103,7 +103,7 @@ func TestEveryClientFindsThePromotedReplicaOfAFrozenMaster(t *testing.T) {
 				clients, holds = append(clients, client), append(holds, c.MustLock(client.RLock(lock)))
 				c.ExecOn(replica, "RESTORE", lock, 30_000, master.Do(c.Ctx(), "DUMP", lock).Val())
 			}
-			time.Sleep(9 * time.Second) // so that the first renewals go to the frozen master
+			time.Sleep(8 * time.Second) // the first renewals are due after about 9 to 10 s
 			for _, frozen := range []*redistest.Server{master, shards[1][1]} {
 				c.WantError("freezing", frozen.Pause(), nil)
 				defer frozen.Resume()
@@ -204,8 +204,54 @@ func TestAClientWithoutAReadTimeoutLeavesAFrozenMaster(t *testing.T) {
 	})
 }
 
-// Every node takes 2.5 s to reply. The client does not ask for the slot map, and gets it if it
-// has another reason to ask, although that takes longer than a frozen node is given.
+// Duplicates have blocked all workers of the frozen master, so an acquire and a renewal are
+// still queued for it when the client learns of the promotion. Neither waits for a worker.
+func TestCallsQueuedForAFrozenMasterGoToItsReplica(t *testing.T) {
+	t.Parallel()
+	for _, promotion := range []time.Duration{3500 * time.Millisecond, 5500 * time.Millisecond} {
+		redistest.RunVirtual(t, promotion.String(), func(t *testing.T) {
+			c := newStaticCluster(t)
+			c.readTimeout = -1
+			rdb, shards := c.dial(), c.shards.Load()
+			client, master, replica := c.NewClient(rdb), shards[0][0], shards[0][1]
+			held := c.MustLock(client.RLock("{b}:held"))
+			c.ExecOn(replica, "RESTORE", held.Name(), 30_000, master.Do(c.Ctx(), "DUMP", held.Name()).Val())
+			time.Sleep(8 * time.Second) // before the first renewal
+			c.WantError("freezing", master.Pause(), nil)
+			defer master.Resume()
+			var wg sync.WaitGroup
+			var acquired atomic.Int64
+			const callers = 4
+			for i := range callers {
+				wg.Go(func() {
+					if _, err := client.RLock(fmt.Sprint("{b}", i)).TryLock(t.Context(), time.Minute, time.Minute); err == nil {
+						acquired.Add(1)
+					}
+				})
+			}
+			defer wg.Wait()
+
+			time.Sleep(promotion)
+			c.shards.Store(&[2][]*redistest.Server{{replica}, shards[1]})
+			redistest.Eventually(t, 5*time.Second, "the client knows the new master", func() bool {
+				node, err := rdb.MasterForKey(c.Ctx(), "{b}")
+				return err == nil && node.Options().Addr == replica.Addr()
+			})
+			time.Sleep(500 * time.Millisecond)
+			if n := acquired.Load(); n != callers {
+				t.Errorf("after 500ms: got %d locks, want %d", n, callers)
+			}
+			time.Sleep(time.Second)
+			if ttl, err := replica.Do(c.Ctx(), "TTL", held.Name()).Int(); ttl < 28 {
+				t.Errorf("after 1.5s: got a TTL of %d s, %v, want a renewal", ttl, err)
+			}
+		})
+	}
+}
+
+// Every node takes 2.5 s to reply. Once the client has adapted, it does not ask for the slot map.
+// It gets the map if it has another reason to ask, although that takes longer than a frozen node
+// is given.
 func TestASlowClusterGetsNoQueriesForItsSlotMap(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -221,7 +267,7 @@ func TestASlowClusterGetsNoQueriesForItsSlotMap(t *testing.T) {
 			}
 		}
 		var wg sync.WaitGroup
-		end := time.Now().Add(30 * time.Second)
+		end := time.Now().Add(45 * time.Second)
 		for i := range 4 {
 			wg.Go(func() {
 				for lock := client.RLock(fmt.Sprint("{b}", i)); time.Now().Before(end); {
@@ -229,6 +275,12 @@ func TestASlowClusterGetsNoQueriesForItsSlotMap(t *testing.T) {
 				}
 			})
 		}
+		// Right after the slowdown, no command may be answered for several round trips.
+		time.Sleep(15 * time.Second)
+		if n := c.queries.Load() - before; n > 10 {
+			t.Errorf("in the first 15s: got %d queries for the slot map, want at most 10", n)
+		}
+		before = c.queries.Load()
 		wg.Wait()
 		if n := c.queries.Load() - before; n != 0 {
 			t.Errorf("got %d queries for the slot map, want 0", n)
