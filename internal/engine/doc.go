@@ -14,7 +14,8 @@
 // [Lock.Lock] keeps the state of the call in an acquisition and runs these steps:
 //
 //  1. acquisition.begin validates the call, registers it so that Close waits for it, and
-//     looks in ctx for an owner to reenter.
+//     looks in ctx for an owner to reenter. It also computes the call's waitPolicy, which
+//     says which waiting rules apply to it.
 //  2. acquisition.prepare starts the wait timeout, the span and, for a nested or traced
 //     call, a [Watch]. It also makes sure that the client knows how to publish a release.
 //  3. Lock chooses a strategy: reenter, attemptOnce, poll, or wait with a fairWaiter or a
@@ -75,8 +76,8 @@
 //  1. joinLocalQueue registers the acquisition as a possible successor, unless the call
 //     has a fixed lease or a minimum hold time or acquires several locks.
 //  2. The head of the queue accepts a handoff only while it has no acquire in flight.
-//     localWaiter.sleep calls waitline.Queues.EnableHandoff and blocks on the waiter's
-//     Handoff channel. If the lock is known to be busy, waitline.Queues.Leave enables
+//     localWaiter.sleep calls waitline.Waiter.EnableHandoff and blocks on the waiter's
+//     Handoff channel. If the lock is known to be busy, waitline.Waiter.Leave enables
 //     the handoff for the next head even before that goroutine has woken up.
 //  3. [holding.Hold.Unlock] calls Hold.handOff. If the hold qualifies, which it does for
 //     at most [holding.HandoffWindow] after Redis granted the lock, handOff calls

@@ -67,7 +67,7 @@ func (l *Lock) Name() string { return l.resource.Name }
 //  4. If the lock is fair, Lock waits in the fair queue in Redis.
 //  5. Otherwise Lock waits in the client's local wait queue.
 func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	a := &acquisition{standalone: true, site: l.CallSites().Capture()}
+	a := &acquisition{site: l.CallSites().Capture()}
 	outer, err := a.begin(l, ctx, ctx, opts...)
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: l.resource.Name, Err: err}

@@ -29,7 +29,7 @@ func (a *acquisition) wouldSelfDeadlock() bool {
 // waitsIfBusy reports whether the call waits for this lock if the next attempt finds it
 // busy. Outside Claim.Wait, a multi lock may go on to wait for another member instead.
 func (a *acquisition) waitsIfBusy() bool {
-	return !a.singleAttempt && (a.standalone || a.waiter != nil || a.polling)
+	return !a.singleAttempt && (!a.isClaim() || a.waiter != nil || a.polling)
 }
 
 // callInfo describes this call to the driver.

@@ -98,7 +98,7 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		a.backend.PublishMode.ResolveAsync()
 	}
 	h := o.NewHold(&a.lock.resource, a.options, a.site)
-	if !a.standalone {
+	if a.isClaim() {
 		h.MarkClaimed()
 	}
 	if a.provisional {
@@ -108,7 +108,7 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		r.discard()
 		return nil, ErrReplyAfterExpiry
 	}
-	if !a.standalone { // Exec has recorded the others, but a claim may bypass it
+	if a.isClaim() { // Exec has recorded the others, but a claim may bypass it
 		a.backend.RecordSuccess(o.Resource.Key, sent, true)
 	}
 	return h, nil

@@ -118,7 +118,7 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 	if options.Lease != 0 {
 		options.Lease = max(options.Lease, token.minHold)
 	}
-	a := &acquisition{options: options, standalone: true, forceNewOwner: true, site: l.CallSites().Capture()}
+	a := &acquisition{options: options, forceNewOwner: true, site: l.CallSites().Capture()}
 	if _, err := a.begin(l, ctx, ctx); err != nil {
 		return nil, err
 	}

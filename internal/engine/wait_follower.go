@@ -17,19 +17,19 @@ import (
 // Followers also learn of a recovery only from the head, so they limit its pauses to
 // backend.MaxSharedPause.
 
-func (w *localWaiter) shared() <-chan struct{} { return w.a.engine.Client.WaitQueues.Shared(w.entry) }
+func (w *localWaiter) shared() <-chan struct{} { return w.entry.Shared() }
 
 // follow blocks until the waiter is no longer a Follower. If its wait ends or its retry
 // policy stops first, it sets w.waitErr, which await returns.
 func (w *localWaiter) follow() {
 	w.a.span.Waiting()
-	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
+	w.entry.MarkWaiting()
 	w.waited = true
 	w.adoptFirstAttempt()
 	for w.role == waitline.Follower && w.waitErr == nil {
 		select {
 		case <-w.entry.Promoted:
-			w.role = w.a.engine.Client.WaitQueues.RoleOf(w.entry)
+			w.role = w.entry.Role()
 			w.waitErr = w.applyRetryPolicy()
 			w.adoptFirstAttempt()
 		case <-w.a.waitCtx.Done():
@@ -46,7 +46,7 @@ func (w *localWaiter) adoptFirstAttempt() {
 	if w.a.shortWait == nil {
 		return
 	}
-	if busyAt, _, err := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue); !busyAt.IsZero() || err != nil {
+	if busyAt, _, err := w.entry.LastOutcome(); !busyAt.IsZero() || err != nil {
 		w.a.shortWait.EndFirstAttempt()
 	}
 }
@@ -54,12 +54,12 @@ func (w *localWaiter) adoptFirstAttempt() {
 // applyRetryPolicy updates the call's retry policy with what the head has learned while
 // the waiter slept. It returns the call's error if the policy stops.
 func (w *localWaiter) applyRetryPolicy() error {
-	a, queues := w.a, &w.a.engine.Client.WaitQueues
-	failure, recovered := queues.TakeFailure(w.entry)
+	a := w.a
+	failure, recovered := w.entry.TakeFailure()
 	if recovered {
 		w.followerRetry = nil
 	}
-	if failure == nil || a.waitOptions.FailFast { // a quorum lock counts only failed rounds
+	if failure == nil || a.policy.failFast { // a quorum lock counts only failed rounds
 		return nil
 	}
 	if w.followerRetry == nil {
@@ -70,7 +70,7 @@ func (w *localWaiter) applyRetryPolicy() error {
 	if !retry {
 		return a.waitError(false, failure.Err)
 	}
-	queues.Pause(w.entry, pauseEnd)
+	w.entry.Pause(pauseEnd)
 	return nil
 }
 
@@ -81,7 +81,7 @@ func (w *localWaiter) resumeRetryPolicy(retry *backend.RetryState) {
 	if w.followerRetry == nil {
 		return
 	}
-	if _, recovered := w.a.engine.Client.WaitQueues.TakeFailure(w.entry); !recovered {
+	if _, recovered := w.entry.TakeFailure(); !recovered {
 		*retry, w.a.batch = *w.followerRetry, nil
 	}
 	w.followerRetry = nil

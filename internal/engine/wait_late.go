@@ -46,11 +46,9 @@ func (a *acquisition) untilLate(waited time.Duration) time.Duration {
 	if !limited {
 		return never
 	}
-	left, reserve := time.Until(deadline), a.waitOptions.Reserve
+	left, reserve := time.Until(deadline), a.policy.reserve
 	roundTrip, slack := a.backend.Sender.RoundTrip(a.lock.resource.Key), min(waited/10+(left-reserve)/10, maxTimerSlack)
-	if a.waitOptions.AmongSingles {
-		// Under overload, turns go to the waiters that stay longest. This one therefore takes
-		// its reserve from the part of the margin that is rarely needed.
+	if a.policy.staysLong {
 		reserve = max(reserve-roundTrip-slack/2, 0)
 	}
 	return left - reserve - 2*roundTrip - slack

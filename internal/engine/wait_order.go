@@ -21,16 +21,16 @@ import (
 // limit the work.
 func (w *localWaiter) recordTimeout() {
 	defer func() { _ = recover() }() // a panic in the context must not keep it in the queue
-	queues, err := &w.a.engine.Client.WaitQueues, w.a.ctx.Err()
+	err := w.a.ctx.Err()
 	if err == nil && !w.isNearDeadline() {
 		return
 	}
 	canceled := errors.Is(err, context.Canceled)
-	queues.RecordTimeout(w.entry, canceled)
+	w.entry.RecordTimeout(canceled)
 	if canceled && w.waited && w.cutShort {
 		// If several requests are canceled per round trip, no attempt returns a hold. A waiter
 		// with a deadline gives way in time instead, unless Redis stalls.
-		queues.RecordTurn(w.entry, waitline.TimedOut, 0)
+		w.entry.RecordTurn(waitline.TimedOut, 0)
 	}
 }
 
@@ -39,7 +39,7 @@ func (w *localWaiter) isNearDeadline() bool {
 	deadline, limited := w.a.ctx.Deadline()
 	waitEnd, _ := w.a.waitCtx.Deadline()
 	return limited && (w.timeliness == gaveWay || !time.Now().Before(waitEnd)) &&
-		deadline.Sub(waitEnd) < w.a.engine.Client.WaitQueues.Waited(w.entry)/4
+		deadline.Sub(waitEnd) < w.entry.Waited()/4
 }
 
 // minWork is how long a context must outlive the acquisition to count as that of the work.
@@ -48,12 +48,12 @@ const minWork = time.Millisecond
 // watchWork reports to the queue whether the request outlasts h.
 func (w *localWaiter) watchWork(h *holding.Hold) {
 	defer func() { _ = recover() }() // a panic in the context must not leak the hold
-	entry, queues := w.entry, &w.a.engine.Client.WaitQueues
+	entry := w.entry
 	done := w.a.ctx.Done()
 	if done == nil {
 		return
 	}
-	waited, acquired, allowed := queues.Waited(entry), time.Now(), never
+	waited, acquired, allowed := entry.Waited(), time.Now(), never
 	if deadline, limited := w.a.ctx.Deadline(); limited {
 		allowed = deadline.Sub(acquired)
 	}
@@ -71,7 +71,7 @@ func (w *localWaiter) watchWork(h *holding.Hold) {
 		}
 		if used || t.ended {
 			turn, ago := t.classify()
-			queues.RecordTurn(entry, turn, ago)
+			entry.RecordTurn(turn, ago)
 		}
 	})
 }
@@ -110,11 +110,10 @@ func (t turnTimes) classify() (turn waitline.Turn, ago time.Duration) {
 // yield makes the head a Follower again if a newer waiter should make the attempt that is
 // due, and reports whether it did. That waiter inherits the place in the advisory queue.
 func (w *localWaiter) yield() bool {
-	queues := &w.a.engine.Client.WaitQueues
-	if !w.waited || !queues.ShouldYield(w.entry) {
+	if !w.waited || !w.entry.ShouldYield() {
 		return false
 	}
 	w.withdraw()
-	w.role = queues.Yield(w.entry)
+	w.role = w.entry.Yield()
 	return w.role == waitline.Follower
 }

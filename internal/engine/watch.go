@@ -53,7 +53,7 @@ func newWatch(call ...*acquisition) *Watch {
 			a.waitCtx = waitCtx
 		}
 		// Other readers yield to a writer for at most 5 s.
-		if first.standalone && first.lock.resource.Sharing == holding.Shared && first.lock.resource.Polling == nil {
+		if first.policy.mayOvertake {
 			w.wholeWait = waitCtx
 			first.waitCtx, w.waits[0].Overtake = context.WithCancel(waitCtx)
 		}

@@ -46,21 +46,20 @@ func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
 	if interrupted {
 		return false
 	}
-	queues := a.outageQueues()
 	// Error replies and the failure of a reentry may concern only this call.
 	if a.blockedByErrorReplies(res) || a.Group.OuterHold(a.ctx) != nil {
 		a.leaveOutage()
 	} else if a.outage == nil {
-		a.outage, _ = queues.Join(a.outageName(), waitline.Request[struct{}]{})
+		a.outage, _ = a.outageQueues().Join(a.outageName(), waitline.Request[struct{}]{})
 	} else {
-		queues.ShareFailure(a.outage.Queue, a.lastErr)
+		a.outage.ShareFailure(a.lastErr)
 	}
 	pauseEnd, again := a.countFailure(retry, time.Now())
 	if !again {
 		return false
 	}
-	if a.outage != nil && queues.RoleOf(a.outage) != waitline.Head {
-		queues.Pause(a.outage, pauseEnd)
+	if a.outage != nil && a.outage.Role() != waitline.Head {
+		a.outage.Pause(pauseEnd)
 		return a.follow(retry)
 	}
 	pause := min(time.Until(pauseEnd), backend.MaxSharedPause)
@@ -81,21 +80,20 @@ func (a *Acquisition) shared() <-chan struct{} {
 	if a.outage == nil {
 		return nil
 	}
-	return a.outageQueues().Shared(a.outage)
+	return a.outage.Shared()
 }
 
 // follow is awaitRetry for a call behind the head.
 func (a *Acquisition) follow(retry *backend.RetryState) bool {
-	queues := a.outageQueues()
 	for {
-		role := queues.RoleOf(a.outage)
-		if failure, _ := queues.TakeFailure(a.outage); failure != nil {
+		role := a.outage.Role()
+		if failure, _ := a.outage.TakeFailure(); failure != nil {
 			a.lastErr = failure.Err
 			pauseEnd, again := a.countFailure(retry, failure.At)
 			if !again {
 				return false
 			}
-			queues.Pause(a.outage, pauseEnd)
+			a.outage.Pause(pauseEnd)
 		}
 		if role == waitline.Admitted {
 			a.leaveOutage()
@@ -140,14 +138,14 @@ func (a *Acquisition) countFailure(retry *backend.RetryState, at time.Time) (pau
 // endOutage lets the followers run their own rounds, because a majority has replied.
 func (a *Acquisition) endOutage() {
 	if a.outage != nil {
-		a.outageQueues().Admit(a.outage, false, func(int, time.Time) bool { return true })
+		a.outage.Admit(false, func(int, time.Time) bool { return true })
 		a.leaveOutage()
 	}
 }
 
 func (a *Acquisition) leaveOutage() {
 	if a.outage != nil {
-		a.outageQueues().Leave(a.outage)
+		a.outage.Leave()
 		a.outage = nil
 	}
 }

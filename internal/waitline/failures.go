@@ -18,43 +18,44 @@ const shareInterval = 10 * time.Millisecond
 
 // ShareFailure records that an attempt has failed, and wakes the followers whose pause
 // has ended.
-func (qs *Queues[H]) ShareFailure(q *Queue[H], err error) {
+func (w *Waiter[H]) ShareFailure(err error) {
 	now := time.Now()
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
+	q := w.Queue
 	if q.failure != nil && now.Sub(q.failure.At) < shareInterval {
 		return
 	}
 	q.failure = &Failure{err, now}
-	for w := q.waiters.Front(); w != nil; w = w.node.Next() {
-		if w.role() == Follower && !now.Before(w.pauseEnd) {
-			w.failure = q.failure
-			w.promote()
+	for other := q.waiters.Front(); other != nil; other = other.node.Next() {
+		if other.role() == Follower && !now.Before(other.pauseEnd) {
+			other.failure = q.failure
+			other.promote()
 		}
 	}
 }
 
 // TakeFailure returns the failure that was shared with w since the previous call, or nil.
 // recovered reports whether the outage of the earlier failures has ended.
-func (qs *Queues[H]) TakeFailure(w *Waiter[H]) (f *Failure, recovered bool) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
+func (w *Waiter[H]) TakeFailure() (f *Failure, recovered bool) {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
 	f, recovered = w.failure, w.recovered
 	w.failure, w.recovered = nil, false
 	return f, recovered
 }
 
 // Pause makes w ignore the failures before end.
-func (qs *Queues[H]) Pause(w *Waiter[H], end time.Time) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
+func (w *Waiter[H]) Pause(end time.Time) {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
 	w.pauseEnd, w.failure = end, nil
 }
 
 // Shared returns a channel that is closed as soon as w is not the only waiter in its queue.
-func (qs *Queues[H]) Shared(w *Waiter[H]) <-chan struct{} {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
+func (w *Waiter[H]) Shared() <-chan struct{} {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
 	q, shared := w.Queue, make(chan struct{})
 	if q.shared = shared; q.length > 1 {
 		q.notifyShared()

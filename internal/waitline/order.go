@@ -39,9 +39,9 @@ func (w *Waiter[H]) age() time.Duration {
 // RecordTimeout records that the request of w has ended while it waited, by cancellation or
 // else by its deadline. Only the oldest waiter sets the expected age, because the lock would
 // not have gone to another one. No turn was wasted, so this does not start the rule.
-func (qs *Queues[H]) RecordTimeout(w *Waiter[H], canceled bool) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
+func (w *Waiter[H]) RecordTimeout(canceled bool) {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
 	q := w.Queue
 	if w != q.oldest() || w.since.IsZero() {
 		return
@@ -58,14 +58,14 @@ func (qs *Queues[H]) RecordTimeout(w *Waiter[H], canceled bool) {
 
 // RecordTurn records how the request of w fared after its turn had come. w may have left its
 // queue. ago is the time since the request ended, if it has.
-func (qs *Queues[H]) RecordTurn(w *Waiter[H], turn Turn, ago time.Duration) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
+func (w *Waiter[H]) RecordTurn(turn Turn, ago time.Duration) {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
 	name := w.Queue.name
-	q := qs.queues[name]
+	q := w.queues.byName[name]
 	if q == nil {
-		q = &Queue[H]{overload: qs.overloads.take(name)}
-		defer func() { qs.overloads.put(name, q.overload) }()
+		q = &Queue[H]{overload: w.queues.overloads.take(name)}
+		defer func() { w.queues.overloads.put(name, q.overload) }()
 	}
 	o, age := &q.overload, w.age()-ago
 	o.forgetIfOld()
@@ -138,27 +138,27 @@ func (q *Queue[H]) unlinkUncovered(w *Waiter[H]) {
 }
 
 // ShouldYield reports whether the head is at risk, and a newer waiter can replace it.
-func (qs *Queues[H]) ShouldYield(head *Waiter[H]) bool {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	return head.Queue.substitute(head) != nil
+func (w *Waiter[H]) ShouldYield() bool {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
+	return w.Queue.substitute(w) != nil
 }
 
 // Yield replaces the head if ShouldYield still applies, and returns its role. Its handoff
 // must be disabled.
-func (qs *Queues[H]) Yield(head *Waiter[H]) Role {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	head.Queue.reorder()
-	head.Queue.waiters.Front().promote()
-	return head.role()
+func (w *Waiter[H]) Yield() Role {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
+	w.Queue.reorder()
+	w.Queue.waiters.Front().promote()
+	return w.role()
 }
 
-// Overtook returns the age of the oldest waiter if head was moved ahead of it, or else 0.
-func (qs *Queues[H]) Overtook(head *Waiter[H]) time.Duration {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	if oldest := head.Queue.oldest(); oldest != head {
+// Overtook returns the age of the oldest waiter if w, the head, was moved ahead of it, or else 0.
+func (w *Waiter[H]) Overtook() time.Duration {
+	w.queues.mu.Lock()
+	defer w.queues.mu.Unlock()
+	if oldest := w.Queue.oldest(); oldest != w {
 		return oldest.age()
 	}
 	return 0

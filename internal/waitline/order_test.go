@@ -10,7 +10,7 @@ import (
 
 func joinRequest(qs *Queues[*int], key string, r Request[*int]) *Waiter[*int] {
 	w, _ := qs.Join(Name{Key: key}, r)
-	qs.MarkWaiting(w)
+	w.MarkWaiting()
 	return w
 }
 
@@ -24,8 +24,8 @@ func takeTurns(qs *Queues[*int], n int, wait time.Duration, turn Turn) {
 	}
 	time.Sleep(wait)
 	for _, w := range waiters {
-		qs.Leave(w)
-		qs.RecordTurn(w, turn, 0)
+		w.Leave()
+		w.RecordTurn(turn, 0)
 	}
 }
 
@@ -45,8 +45,8 @@ func TestOnlyWastedTurnsStartTheRule(t *testing.T) {
 		return func(qs *Queues[*int]) {
 			w := joinRequest(qs, "orders", cancelable)
 			time.Sleep(time.Second)
-			qs.RecordTimeout(w, canceled)
-			qs.Leave(w)
+			w.RecordTimeout(canceled)
+			w.Leave()
 		}
 	}
 	outlive := func(qs *Queues[*int]) { takeTurns(qs, 1, 1200*time.Millisecond, Canceled) }
@@ -110,7 +110,7 @@ func TestOnlyAWaiterAtRiskYields(t *testing.T) {
 			head := joinRequest(qs, "orders", c.head)
 			time.Sleep(c.age)
 			next := joinRequest(qs, "orders", c.next)
-			if got := qs.Yield(head) == Follower; got != c.yields || (len(next.Promoted) == 1) != c.yields {
+			if got := head.Yield() == Follower; got != c.yields || (len(next.Promoted) == 1) != c.yields {
 				t.Errorf("%s: got yielded %t with %d wake-ups, want %t", name, got, len(next.Promoted), c.yields)
 			}
 		})
@@ -125,12 +125,12 @@ func TestAWaiterThatYieldsReturnsToItsPosition(t *testing.T) {
 		for range 2 {
 			time.Sleep(600 * time.Millisecond)
 			waiters = append(waiters, joinRequest(qs, "orders", cancelable))
-			qs.Yield(q.waiters.Front())
+			q.waiters.Front().Yield()
 		}
 		var got []int
 		for w := q.waiters.Front(); w != nil; w = q.waiters.Front() {
 			got = append(got, slices.Index(waiters, w))
-			qs.Leave(w)
+			w.Leave()
 		}
 		if want := []int{3, 0, 1, 2}; !slices.Equal(got, want) {
 			t.Errorf("got the order %v, want %v", got, want)
@@ -144,8 +144,8 @@ func TestTheNewestAreAdmittedBeforeAWaiterAtRisk(t *testing.T) {
 		head, old := joinRequest(qs, "orders", cancelable), joinRequest(qs, "orders", cancelable)
 		time.Sleep(600 * time.Millisecond)
 		newest, room := joinRequest(qs, "orders", cancelable), 1
-		qs.Admit(head, true, func(int, time.Time) bool { room--; return room >= 0 })
-		if got, want := []Role{qs.RoleOf(old), qs.RoleOf(newest)}, []Role{Follower, Admitted}; !slices.Equal(got, want) {
+		head.Admit(true, func(int, time.Time) bool { room--; return room >= 0 })
+		if got, want := []Role{old.Role(), newest.Role()}, []Role{Follower, Admitted}; !slices.Equal(got, want) {
 			t.Errorf("got the roles %v, want %v", got, want)
 		}
 	})
@@ -157,8 +157,8 @@ func TestOverloadsAreForgotten(t *testing.T) {
 		for i := range 10000 {
 			w := joinRequest(qs, fmt.Sprint(i), cancelable)
 			time.Sleep(time.Second)
-			qs.RecordTimeout(w, false)
-			qs.Leave(w)
+			w.RecordTimeout(false)
+			w.Leave()
 		}
 		if got := len(qs.overloads.byName); got > 2*overloadMemory {
 			t.Errorf("got %d remembered names, want at most %d", got, 2*overloadMemory)

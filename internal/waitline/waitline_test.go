@@ -36,7 +36,7 @@ func (c *caller) refresh(qs *Queues[int]) {
 	}
 	select {
 	case <-c.Promoted:
-		c.role = qs.RoleOf(c.Waiter)
+		c.role = c.Waiter.Role()
 	default:
 	}
 }
@@ -80,7 +80,7 @@ func TestQueuesNeverForgetAWaiter(t *testing.T) {
 			},
 			"sleep": func(t *rapid.T) {
 				c := pick(t, Head)
-				qs.EnableHandoff(c.Waiter)
+				c.Waiter.EnableHandoff()
 				c.Queue.State = sleeping{}
 			},
 			"hand off": func(t *rapid.T) {
@@ -93,26 +93,26 @@ func TestQueuesNeverForgetAWaiter(t *testing.T) {
 			},
 			"wake": func(t *rapid.T) {
 				c := pick(t, Head)
-				c.receiveHandoff(t, qs.DisableHandoff(c.Waiter))
+				c.receiveHandoff(t, c.Waiter.DisableHandoff())
 				if qs.HandOff(c.Queue.name, 1) {
 					t.Fatal("got a handoff after DisableHandoff, want none")
 				}
 			},
 			"admit": func(t *rapid.T) {
 				room := rapid.IntRange(0, 6).Draw(t, "room")
-				qs.Admit(pick(t, Head).Waiter, rapid.Bool().Draw(t, "open"), func(demand int, _ time.Time) bool {
+				pick(t, Head).Admit(rapid.Bool().Draw(t, "open"), func(demand int, _ time.Time) bool {
 					room -= demand
 					return room >= 0
 				})
 			},
 			"fail": func(t *rapid.T) {
 				c := pick(t, Head, Admitted)
-				c.role = qs.Demote(c.Waiter)
+				c.role = c.Waiter.Demote()
 			},
 			"leave": func(t *rapid.T) {
 				c := pick(t, Follower, Admitted, Head)
 				callers = slices.DeleteFunc(callers, func(other *caller) bool { return other == c })
-				started, last := qs.Leave(c.Waiter)
+				started, last := c.Waiter.Leave()
 				c.receiveHandoff(t, started)
 				if want := !slices.ContainsFunc(callers, func(other *caller) bool { return other.Queue == c.Queue }); last != want {
 					t.Fatalf("got last %v, want %v", last, want)
@@ -132,8 +132,8 @@ func TestQueuesNeverForgetAWaiter(t *testing.T) {
 					}
 					previous[c.Queue] = c
 				}
-				if len(qs.queues) != len(previous) {
-					t.Fatalf("got %d queues, want %d", len(qs.queues), len(previous))
+				if len(qs.byName) != len(previous) {
+					t.Fatalf("got %d queues, want %d", len(qs.byName), len(previous))
 				}
 			},
 		})
@@ -154,16 +154,16 @@ func TestAnOpenQueueAdmitsCallersUntilAnAttemptFails(t *testing.T) {
 		return w
 	}
 	head, second := join(Head), join(Admitted)
-	qs.Demote(second)
+	second.Demote()
 	third := join(Follower)
 
 	room := 1
 	fits := func(demand int, _ time.Time) bool { room -= demand; return room >= 0 }
-	if qs.Admit(head, true, fits) || qs.RoleOf(second) != Admitted || qs.RoleOf(third) != Follower {
-		t.Errorf("got roles %d and %d with room for one, want only the first admitted", qs.RoleOf(second), qs.RoleOf(third))
+	if head.Admit(true, fits) || second.Role() != Admitted || third.Role() != Follower {
+		t.Errorf("got roles %d and %d with room for one, want only the first admitted", second.Role(), third.Role())
 	}
 	join(Follower)
-	if room = 3; !qs.Admit(head, true, fits) {
+	if room = 3; !head.Admit(true, fits) {
 		t.Error("got followers left with room for three, want none")
 	}
 	join(Admitted)
@@ -175,10 +175,10 @@ func TestCallersOfEqualDemandShareALane(t *testing.T) {
 	var qs Queues[int]
 	for i := range 300 {
 		w, _ := qs.Join(orders, Request[int]{Demand: 3 - i%3})
-		qs.MarkWaiting(w)
+		w.MarkWaiting()
 	}
-	if got := qs.Snapshot()["orders"].Callers; got != 300 || len(qs.queues) != 3 {
-		t.Errorf("got %d callers in %d lanes, want 300 in 3", got, len(qs.queues))
+	if got := qs.Snapshot()["orders"].Callers; got != 300 || len(qs.byName) != 3 {
+		t.Errorf("got %d callers in %d lanes, want 300 in 3", got, len(qs.byName))
 	}
 }
 
@@ -190,12 +190,12 @@ func TestAQueueRetainsNoFormerWaiter(t *testing.T) {
 	second, _ := qs.Join(orders, Request[int]{})
 	gone := weak.Make(second)
 	last, _ := qs.Join(orders, Request[int]{})
-	qs.Leave(first)
-	qs.Leave(second)
+	first.Leave()
+	second.Leave()
 	first, second = nil, nil
 	runtime.GC()
 	if gone.Value() != nil {
 		t.Error("got a reachable former waiter, want it collected")
 	}
-	qs.Leave(last)
+	last.Leave()
 }

@@ -32,8 +32,8 @@ mutate "bound: long waits pause as briefly as short ones" TestLongWaitsPause int
 	'max(waitLeft, shortWait)' shortWait
 mutate "bound: long waits pause without a limit" TestLongWaitsPause internal/advisory/bound.go \
 	'waitLeft), RestInterval)' 'waitLeft))'
-mutate "bound: a large multi lock pauses" TestALargeMultiLockQueuesInABacklog internal/engine/wait_bound.go \
-	'!a.manyMembers && ' ''
+mutate "bound: a large multi lock pauses" TestALargeMultiLockQueuesInABacklog internal/engine/wait_policy.go \
+	'a.members < advisory.BacklogNames && ' ''
 mutate "bound: a quorum member pauses while others are kept" TestAMultiLockThatKeepsAMemberQueues internal/quorum/gate.go \
 	', KeepsOthers: a.KeepsOthers' ''
 mutate "bound: the lease check fails" TestSharedConformance//standbys internal/advisory/lease.lua \

@@ -1,6 +1,6 @@
 # Retry policies of quorum locks.
 mutate "policies: quorum calls do not share failed rounds" TestQueuedQuorumCallsShareTheirFailedRounds \
-	internal/quorum/outage.go "queues.ShareFailure(a.outage.Queue, a.lastErr)" ""
+	internal/quorum/outage.go "a.outage.ShareFailure(a.lastErr)" ""
 mutate "policies: every quorum call retries for itself" TestQueuedQuorumCallsShareTheirFailedRounds \
 	internal/quorum/outage.go "if a.blockedByErrorReplies(res) ||" "if true ||"
 mutate "policies: a quorum lock's outages add up" TestOnlyAFailingMajorityUsesUpARetryPolicy \

@@ -84,7 +84,7 @@ long=true mutate "a call waits for a lock that it reenters" TestWaitsWithoutACyc
 
 # Retry policies in a local wait queue.
 mutate "a follower's retry policy does not run" TestEachQueuedCallEndsWithItsOwnRetryPolicy internal/engine/wait_local.go \
-	"queues.ShareFailure(w.entry.Queue, explained)" "_ = explained"
+	"w.entry.ShareFailure(explained)" "_ = explained"
 mutate "a follower's retry policy counts unrecognized errors" TestAnUnrecognizedErrorDoesNotCountForQueuedCalls \
 	internal/engine/wait_local.go " && !script.IsUnrecognized(err) {" " {"
 mutate "a follower's retry policy is never restarted" TestAReplyRestartsTheRetryPoliciesOfQueuedCalls \
