@@ -20,8 +20,8 @@ import (
 // seen.
 
 const (
-	// firstLookAfter is how long a call waits before it notes the holders of all members.
-	firstLookAfter = 100 * time.Millisecond
+	// lookTimeout is how long a call waits for the holders of all members.
+	lookTimeout = 100 * time.Millisecond
 	// minProbeInterval is the shortest time between two requests for a member's holder.
 	minProbeInterval = 50 * time.Millisecond
 )
@@ -34,9 +34,9 @@ func (m *member) probedLock() *engine.Lock {
 }
 
 // holdersOf returns the exclusive owners of those of the locks that are held. It gives up
-// on a server after firstLookAfter.
+// on a server after lookTimeout.
 func holdersOf(ctx context.Context, locks []*engine.Lock) map[*engine.Lock]string {
-	ctx, cancel := context.WithTimeout(ctx, firstLookAfter)
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	found, _ := group.Parallel(batches(locks, (*engine.Lock).CanShareCall),
 		func(batch []*engine.Lock) ([]engine.ForceTarget, error) { return engine.HoldersOf(ctx, batch...) })
@@ -49,8 +49,8 @@ func holdersOf(ctx context.Context, locks []*engine.Lock) map[*engine.Lock]strin
 	return holders
 }
 
-// scheduleFirstLook arranges for the holders of the members to be noted. stop cancels that,
-// and waits for a request in progress.
+// scheduleFirstLook arranges for the holders of the members to be noted well before the call
+// is overdue. stop cancels that, and waits for a request in progress.
 func (a *acquisition) scheduleFirstLook() (stop func()) {
 	var locks []*engine.Lock
 	for _, m := range a.members {
@@ -62,7 +62,7 @@ func (a *acquisition) scheduleFirstLook() (stop func()) {
 	look := make(chan map[*engine.Lock]string, 1)
 	a.firstLook = look
 	inBacklog := len(a.singles) > 0 && a.singles[0].claim.InBacklog() // then it rarely collects
-	timer := time.AfterFunc(firstLookAfter, func() {
+	timer := time.AfterFunc(a.overdueAfter/3, func() {
 		if !inBacklog {
 			look <- holdersOf(ctx, locks)
 		}

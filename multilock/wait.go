@@ -15,14 +15,26 @@ import (
 // This file has how a call waits for its turn at one member. The waiting itself is that of a
 // single lock. collect.go has what a call does if it cannot use its turns.
 
-// collectAfter is the age from which a call that could not use a turn collects its members.
-const collectAfter = 300 * time.Millisecond
+// collectAfter returns the age from which a call that could not use a turn collects its
+// members. A short wait leaves half of its time for that, and a sixth for the turn in progress.
+// An earlier start would serve fewer calls at a peak.
+func (a *acquisition) collectAfter() time.Duration {
+	age := 300 * time.Millisecond
+	if deadline, limited := a.Wait.Deadline(); limited {
+		age = min(age, time.Until(deadline)/3)
+	}
+	if a.Options.Bounded { // until the first attempt has ended, the deadline may be later
+		age = min(age, a.Options.Wait/3)
+	}
+	return age
+}
 
 // waiting is the state of a call that has had to wait. It is zero before the first wait.
 type waiting struct {
 	waitingSince time.Time
-	turns        int  // the number of waits that ended with the member being available
-	collected    bool // the call has begun to collect at least once
+	overdueAfter time.Duration // see collectAfter
+	turns        int           // the number of waits that ended with the member being available
+	collected    bool          // the call has begun to collect at least once
 	collection
 
 	firstLook     <-chan map[*engine.Lock]string // see scheduleFirstLook
@@ -51,6 +63,7 @@ func (a *acquisition) waitFor(last outcome) outcome {
 	blocker := last.blocker
 	if a.waitingSince.IsZero() {
 		a.waitingSince, a.collection = time.Now(), newCollection(a.members)
+		a.overdueAfter = a.collectAfter()
 		a.stopFirstLook = a.scheduleFirstLook()
 		a.joinRivals()
 	}
@@ -69,7 +82,7 @@ func (a *acquisition) waitFor(last outcome) outcome {
 	return a.takeTurn(blocker)
 }
 
-func (a *acquisition) isOverdue() bool { return time.Since(a.waitingSince) >= collectAfter }
+func (a *acquisition) isOverdue() bool { return time.Since(a.waitingSince) >= a.overdueAfter }
 
 // takeTurn releases the call's members, waits for m, and acquires it atomically with the rest
 // of its batch. Its outcomes are those of waitFor.
@@ -118,7 +131,7 @@ func (a *acquisition) tieBreakers(m *member) (kept []*member) {
 
 func (a *acquisition) hasTimeToCollect() bool {
 	deadline, limited := a.Wait.Deadline()
-	return !limited || time.Until(deadline) > collectAfter
+	return !limited || time.Until(deadline) > a.overdueAfter
 }
 
 // await waits for m until ctx is done. Its outcomes are those of waitFor.

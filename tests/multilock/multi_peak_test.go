@@ -3,9 +3,12 @@ package multilock_test
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
@@ -71,6 +74,34 @@ func TestABatchCollectsAmongItsClientsSmallMultiLocks(t *testing.T) {
 		took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.Work(ms, names...)) })
 		if took > time.Second {
 			t.Errorf("got a wait of %v, want at most 1s", took)
+		}
+	})
+}
+
+// Ten accounts allow at most 600 transfers a second.
+func TestMultiLocksWithAShortWaitServeMostOfAPeak(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const calls, perSecond = 1500, 500
+		f := newLoadFixture(t, 1, ms/5)
+		defer f.Stop()
+		processes := []groups.Process{f.NewProcess(), f.NewProcess(), f.NewProcess(), f.NewProcess()}
+		random := rand.New(rand.NewPCG(1, 2))
+		var served atomic.Int32
+		var callers sync.WaitGroup
+		for n := range calls {
+			time.Sleep(time.Duration(random.ExpFloat64() * float64(time.Second) / perSecond))
+			p, i := processes[n%len(processes)], random.Perm(10)
+			lock, work := p[0].MultiLock(plainMember(p, i[0]), plainMember(p, i[1])), f.Work(8*ms, memberName(i[0]), memberName(i[1]))
+			callers.Go(func() {
+				if lock.Do(f.Ctx, work, holdfast.WithWait(200*ms)) == nil {
+					served.Add(1)
+				}
+			})
+		}
+		callers.Wait()
+		if got := served.Load(); got < calls*85/100 {
+			t.Errorf("got %d of %d calls, want 85%%", got, calls)
 		}
 	})
 }

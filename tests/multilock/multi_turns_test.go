@@ -64,6 +64,40 @@ func (f *loadFixture) longestOf(n int, call func(context.Context) error) (longes
 	return longest
 }
 
+// There is never an instant at which all members are free. Nested locks need up to two
+// fifths of the wait, which ends before a longer one would begin to collect.
+func TestAMultiLockWorksWithAShortWait(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		open     openMember
+		members  int
+		deadline bool
+	}{
+		"plain":          {plainMember, 3, false},
+		"plain, context": {plainMember, 5, true},
+		"fair":           {fairMember, 2, false},
+		"fair, context":  {fairMember, 4, true},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, 1, ms/5)
+			defer f.Stop()
+			f.keepMembersBusy(2, c.members, c.open, 8*ms)
+			p := f.NewProcess()
+			locks, names := openMembers(p, c.members, c.open)
+			work := f.Work(ms, names...)
+			wait := f.longestOf(10, func(ctx context.Context) error { return groups.Nest(ctx, locks, work) }) * 5 / 2
+			f.longestOf(5, func(ctx context.Context) error {
+				if !c.deadline {
+					return p[0].MultiLock(locks...).Do(ctx, work, holdfast.WithWait(wait))
+				}
+				ctx, cancel := context.WithTimeout(ctx, wait)
+				defer cancel()
+				return p[0].MultiLock(locks...).Do(ctx, work)
+			})
+		})
+	}
+}
+
 // There is never an instant at which all members are free.
 func TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks(t *testing.T) {
 	t.Parallel()
