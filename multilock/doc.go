@@ -82,8 +82,9 @@
 //  1. It keeps nothing, however long the queue is. At its turn, it tries all members. If
 //     another one is busy, it passes the turn on and waits for that one. It may keep a member
 //     of another batch for three round trips, to break a tie with another call.
-//  2. If it cannot use a turn after 300 ms, it collects its members in order and keeps those
-//     that it has, as nested locks would. Free members are still acquired in batches.
+//  2. If it cannot use a turn after 300 ms, or a third of its wait if that is sooner, it
+//     collects its members in order and keeps those that it has, as nested locks would. Free
+//     members are still acquired in batches.
 //  3. It releases its members if the next one keeps its holder for 300 ms. That holder may
 //     be waiting for one of them, so backing off also breaks every cycle before deadlock
 //     detection sees it. If the hold then goes on, the call allows longer holds the next

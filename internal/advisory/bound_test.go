@@ -24,10 +24,10 @@ func TestABacklogNeedsRecentDelaysAtManyLocks(t *testing.T) {
 				time.Sleep(test.gap)
 				b.RecordRefusal(fmt.Sprint(i%test.locks), test.delay)
 			}
-			if got, pause := b.HasBacklog(), b.Pause(time.Minute, time.Second); got != test.want || (pause > 0) != test.want || pause > shortWait {
-				t.Errorf("%s: got a backlog: %t, and a pause of %v, want %t", name, got, pause, test.want)
+			if got := b.HasBacklog(); got != test.want {
+				t.Errorf("%s: got a backlog: %t, want %t", name, got, test.want)
 			}
-			time.Sleep(shortWait + contendedFor)
+			time.Sleep(refusalCountsFor)
 			if b.HasBacklog() {
 				t.Errorf("%s: got a lasting backlog, want it to end", name)
 			}
@@ -35,18 +35,29 @@ func TestABacklogNeedsRecentDelaysAtManyLocks(t *testing.T) {
 	}
 }
 
-func TestAPauseLastsAtLeastHalfOfItsLimitAndKeepsItsJitter(t *testing.T) {
+func TestEachServerHasItsOwnWindow(t *testing.T) {
+	var b Bound
+	for range windowSize {
+		b.Window("slow") <- struct{}{}
+	}
+	if slow, other := len(b.Window("slow")), len(b.Window("other")); slow != windowSize || other != 0 {
+		t.Errorf("got %d and %d attempts, want %d and 0", slow, other, windowSize)
+	}
+}
+
+func TestIdleLosersLeaveTheSlotsOfNewStandbysFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Bound
-		for i := range BacklogNames {
-			b.RecordRefusal(fmt.Sprint(i), time.Second)
-		}
-		for waitLeft, limit := range map[time.Duration]time.Duration{0: shortWait, time.Hour: RestInterval} {
-			for range 100 {
-				if got := b.Pause(time.Second, waitLeft); got < limit/2 || got >= limit {
-					t.Fatalf("with %v left: got %v, want at least %v and less than %v", waitLeft, got, limit/2, limit)
-				}
+		losers := make([]Standing, 2*maxSlots)
+		for i := range losers {
+			for range maxRaces + 1 {
+				losers[i].RecordRelease()
 			}
+			b.Admit(&losers[i])
+		}
+		time.Sleep(time.Hour)
+		if s := NewStanding(); !b.Admit(&s) {
+			t.Error("got no slot, want one")
 		}
 	})
 }

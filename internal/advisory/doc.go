@@ -107,7 +107,7 @@
 //     when it responds.
 //   - The later call bypasses the queue. Single attempts, polling waiters, Redisson and
 //     clients of stored formats 1 and 2 do, and they race the head. A multi or quorum lock
-//     does for the members that it is not waiting for, and any call does in a severe backlog.
+//     does for the members that it is not waiting for.
 //
 // Because only a client's first waiter is queued, clients near Redis get more turns than
 // distant ones on a semaphore with many callers per client.

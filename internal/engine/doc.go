@@ -116,6 +116,7 @@
 //	acquisition.go     the strategies and the wait loop
 //	request.go         one attempt
 //	reply.go           the decoded reply to an attempt
+//	wait_policy.go     which waiting rules apply to which kind of caller
 //	wait_local.go      waiting in the local wait queue; admission; local handoff
 //	wait_follower.go   waiting behind the head of that queue, also in an outage
 //	wait_head.go       the states in which the head of that queue sleeps

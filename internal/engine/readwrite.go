@@ -39,7 +39,7 @@ func (a *acquisition) callInfo() CallInfo {
 		c.Waits = a.waitsIfBusy()
 	}
 	if w := a.waiter; w != nil {
-		c.Queued = w.ticket() != nil
+		c.Queued = w.getsEntry()
 		// A reader that has waited enters together with the head that admitted it. If it
 		// yielded instead, each new head would admit all the others again.
 		c.Waits = !w.isAdmittedByHead() && !a.watch.overtakes()

@@ -96,24 +96,92 @@ func TestQueuesReturnAfterABacklog(t *testing.T) {
 	})
 }
 
+// uneven returns a function whose results are one to two times delay while slow is set. Equal
+// delays would count as distance.
+func uneven(slow *atomic.Bool, delay time.Duration) func() time.Duration {
+	var n atomic.Int64
+	return func() time.Duration {
+		if !slow.Load() {
+			return 0
+		}
+		return delay + delay*time.Duration(n.Add(7)%17)/17
+	}
+}
+
 // useSlowClient replaces z.Client. While slow is set, its requests take one to two times the
 // given delay. attempts counts its acquires of plain locks.
 func useSlowClient(z *fixture.Env, delay time.Duration) (slow *atomic.Bool, attempts *atomic.Int64) {
 	slow, attempts = new(atomic.Bool), new(atomic.Int64)
-	start := time.Now()
-	rdb := z.Dial(z.Server.Addr())
+	rdb := z.Server.Client(z.T, func(o *redis.Options) { o.Dialer = redistest.SlowPath(uneven(slow, delay)) })
 	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
 		for _, cmd := range cmds {
 			attempts.Add(int64(strings.Count(fmt.Sprintln(cmd.Args()...), "rlock.acquire")))
-		}
-		if slow.Load() {
-			time.Sleep(delay + time.Since(start)/7%delay) // equal delays would count as distance
 		}
 		return send()
 	}))
 	z.Client = z.NewClient(rdb)
 	z.Lock = z.Client.RLock("orders")
 	return slow, attempts
+}
+
+// wantAQueueForEachJob starts a waiter for each of n held jobs, one after the other.
+func wantAQueueForEachJob(z *fixture.Env, n int) {
+	z.Helper()
+	for _, name := range jobNames(n) {
+		z.StartAcquire(z.Client.RLock(name).Lock, holdfast.WithWait(29*time.Second))
+		time.Sleep(20 * time.Millisecond)
+	}
+	if time.Sleep(time.Second); queueCount(z) != n {
+		z.Errorf("got %d queues, want %d", queueCount(z), n)
+	}
+}
+
+func TestANewDistanceWithJitterIsLearnedWithin16Seconds(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 70*time.Millisecond)
+		holdJobs(z, 50)
+		slow.Store(true)
+		for start := time.Now(); time.Since(start) < 16*time.Second; {
+			z.MustUnlock(z.MustLock(z.Lock))
+		}
+		wantAQueueForEachJob(z, 50)
+	})
+}
+
+// The hook stands for the pool, because go-redis cannot wait for a connection in virtual time.
+func TestAWaitForAConnectionIsNoBacklog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		var busy atomic.Bool
+		rdb, wait := z.Dial(z.Server.Addr()), uneven(&busy, 40*time.Millisecond)
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if name := cmds[0].Name(); name != "hello" && name != "client" {
+				time.Sleep(wait())
+			}
+			return send()
+		}))
+		z.Client = z.NewClient(rdb)
+		z.Lock = z.Client.RLock("orders")
+		holdJobs(z, 50)
+		busy.Store(true)
+		wantAQueueForEachJob(z, 50)
+	})
+}
+
+// No queue would remove its mark if it died.
+func TestAWriterWithoutAnEntryLeavesAShortMark(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 20*time.Millisecond)
+		holdJobs(z, 20)
+		z.MustLock(z.DirectClient().ReadWriteLock("catalog").ReadLock())
+		slow.Store(true)
+		awaitJobs(z, 20)
+		time.Sleep(500 * time.Millisecond)
+		z.StartAcquire(z.Client.ReadWriteLock("catalog").WriteLock().Lock)
+		time.Sleep(time.Second)
+		if ttl, err := z.Server.Do(z.Ctx(), "PTTL", keys.WaitingWriters("catalog")).Int(); ttl <= 0 || ttl > 2000 {
+			z.Errorf("got a mark for %d ms (%v), want one for at most 2 s", ttl, err)
+		}
+	})
 }
 
 func TestAClientWithABacklogJoinsTheQueueOfOthers(t *testing.T) {
@@ -185,19 +253,24 @@ func changeHands(z *fixture.Env, n, seconds int) {
 	}
 }
 
-func TestLongWaitsPauseForUpToFiveSeconds(t *testing.T) {
+// startBacklog gives a slow client a waiter for each of n jobs, which keep changing hands.
+func startBacklog(z *fixture.Env, n int, slow *atomic.Bool) ([]holdfast.Hold, []*fixture.Waiter) {
+	holds := holdJobs(z, n)
+	slow.Store(true)
+	waiters := awaitJobs(z, n)
+	changeHands(z, n, 2)
+	return holds, waiters
+}
+
+func TestABacklogLimitsRepeatedAttemptsUntilRedisIsFast(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		const names = 100
-		slow, attempts := useSlowClient(z, 400*time.Millisecond)
-		holds := holdJobs(z, names)
-
-		slow.Store(true)
-		waiters := awaitJobs(z, names)
-		changeHands(z, names, 5)
+		slow, attempts := useSlowClient(z, 100*time.Millisecond)
+		holds, waiters := startBacklog(z, names, slow)
 		attempts.Store(0)
-		changeHands(z, names, 15)
-		if got := attempts.Load(); got == 0 || got > 7*names {
-			z.Errorf("got %d attempts in 15s, want 1 to %d", got, 7*names)
+		changeHands(z, names, 2)
+		if got := attempts.Load(); got < 40 || got > 80 {
+			z.Errorf("got %d attempts in 2s, want four in each round trip of 100 to 200ms", got)
 		}
 
 		slow.Store(false)
@@ -206,31 +279,63 @@ func TestLongWaitsPauseForUpToFiveSeconds(t *testing.T) {
 			z.MustUnlock(h)
 		}
 		for _, w := range waiters {
-			z.AcquiresWithin(5500*time.Millisecond, start, w)
+			z.AcquiresWithin(300*time.Millisecond, start, w)
 		}
 	})
 }
 
-func TestAShortWaitAfterABacklogDoesNotSitOutThePauseOfALongOne(t *testing.T) {
+// The window alone would need 15 s.
+func TestAFullWindowDelaysAnAttemptByAtMostFiveSeconds(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		const names = 40
-		slow, _ := useSlowClient(z, 400*time.Millisecond)
+		slow, _ := useSlowClient(z, 200*time.Millisecond)
+		holds, waiters := startBacklog(z, 200, slow)
+		start := time.Now()
+		for _, h := range holds {
+			z.MustUnlock(h)
+		}
+		for _, w := range waiters {
+			z.AcquiresWithin(6*time.Second, start, w)
+		}
+	})
+}
+
+func TestFirstAndLastAttemptsPassAFullWindow(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 40*time.Millisecond)
+		startBacklog(z, 300, slow)
+		held := z.MustLock(z.Other)
+		start := time.Now()
+		z.AcquiresWithin(200*time.Millisecond, start, z.StartAcquire(z.Client.RLock("free").Lock))
+
+		// Its wait is too short for a turn in the window.
+		w := z.StartAcquire(z.Lock.Lock, holdfast.WithWait(600*time.Millisecond))
+		time.Sleep(200 * time.Millisecond)
+		z.MustUnlock(held)
+		z.AwaitAndUnlock(time.Second, w)
+	})
+}
+
+func TestAShortWaitBehindAnUnlimitedOneAcquiresAfterABacklog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		const names = 30
+		slow, _ := useSlowClient(z, 150*time.Millisecond)
 		holds := holdJobs(z, names)
 		slow.Store(true)
+		var requests []*fixture.Waiter
 		for _, name := range jobNames(names) {
 			lock := z.Client.RLock(name)
 			z.StartAcquire(func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
 				return nil, lock.Do(ctx, func(context.Context) error { return nil }, opts...)
-			}, holdfast.WithWait(29*time.Second))
+			})
+			time.Sleep(time.Millisecond)
+			requests = append(requests, z.StartAcquire(lock.Lock, holdfast.WithWait(3*time.Second)))
 		}
-		changeHands(z, names, 5)
-
+		time.Sleep(1500 * time.Millisecond)
 		slow.Store(false)
-		time.Sleep(time.Second) // for the slow requests in flight
+		time.Sleep(300 * time.Millisecond) // for the slow requests in flight
 		for i, h := range holds {
 			z.MustUnlock(h)
-			short := z.StartAcquire(z.Client.RLock(fixture.JobName(i)).Lock, holdfast.WithWait(500*time.Millisecond))
-			z.AwaitAndUnlock(time.Second, short)
+			z.AwaitAndUnlock(100*time.Millisecond, requests[i])
 		}
 	})
 }
