@@ -16,17 +16,16 @@ import (
 // single lock. collect.go has what a call does if it cannot use its turns.
 
 // collectAfter returns the age from which a call that could not use a turn collects its
-// members. A short wait leaves half of its time for that, and a sixth for the turn in progress.
-// An earlier start would serve fewer calls at a peak.
+// members: 300 ms, or a third of a short wait. An earlier start serves fewer calls at a peak.
 func (a *acquisition) collectAfter() time.Duration {
-	age := 300 * time.Millisecond
+	wait := 900 * time.Millisecond
 	if deadline, limited := a.Wait.Deadline(); limited {
-		age = min(age, time.Until(deadline)/3)
+		wait = min(wait, time.Until(deadline))
 	}
 	if a.Options.Bounded { // until the first attempt has ended, the deadline may be later
-		age = min(age, a.Options.Wait/3)
+		wait = min(wait, a.Options.Wait)
 	}
-	return age
+	return wait / 3
 }
 
 // waiting is the state of a call that has had to wait. It is zero before the first wait.

@@ -121,7 +121,7 @@
 //	wait_follower.go   waiting behind the head of that queue, also in an outage
 //	wait_head.go       the states in which the head of that queue sleeps
 //	wait_advisory.go   waiting in the advisory queue in Redis
-//	wait_bound.go      waiting without that queue, in a backlog or as one of many standbys
+//	wait_bound.go      waiting without that queue: as a standby, or in a backlog's window
 //	wait_fair.go       waiting in the fair queue in Redis
 //	wait_late.go       the rule for a waiter that is running out of time
 //	wait_order.go      passing a turn on when requests time out

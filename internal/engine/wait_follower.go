@@ -59,7 +59,7 @@ func (w *localWaiter) applyRetryPolicy() error {
 	if recovered {
 		w.followerRetry = nil
 	}
-	if failure == nil || a.policy.failFast { // a quorum lock counts only failed rounds
+	if failure == nil || a.policy.FailFast { // a quorum lock counts only failed rounds
 		return nil
 	}
 	if w.followerRetry == nil {

@@ -46,9 +46,11 @@ func (a *acquisition) untilLate(waited time.Duration) time.Duration {
 	if !limited {
 		return never
 	}
-	left, reserve := time.Until(deadline), a.policy.reserve
+	left, reserve := time.Until(deadline), a.policy.Reserve
 	roundTrip, slack := a.backend.Sender.RoundTrip(a.lock.resource.Key), min(waited/10+(left-reserve)/10, maxTimerSlack)
-	if a.policy.staysLong {
+	if a.policy.AmongSingles {
+		// Under overload, turns go to the waiters that stay longest. This one therefore takes
+		// its reserve from the part of the margin that is rarely needed.
 		reserve = max(reserve-roundTrip-slack/2, 0)
 	}
 	return left - reserve - 2*roundTrip - slack

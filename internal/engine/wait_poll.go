@@ -80,5 +80,5 @@ func (a *acquisition) timeToPoll() time.Duration {
 	if a.batch != nil {
 		roundTrip *= 2 // after a pause, ExecOnce first verifies its connection
 	}
-	return roundTrip + a.policy.reserve
+	return roundTrip + a.policy.Reserve
 }

@@ -37,7 +37,9 @@ mutate "bound: the window delays without a limit" TestAFullWindowDelays internal
 mutate "bound: the window delays a last attempt" TestFirstAndLastAttemptsPass internal/engine/wait_bound.go \
 	'a.untilLate(w.entry.Waited())' never
 mutate "bound: the window delays a first attempt" TestFirstAndLastAttemptsPass internal/engine/wait_bound.go \
-	'refusedAt = a.refusedAt' 'refusedAt = time.Now()'
+	'= a.refusedAt,' '= time.Now(),'
+mutate "bound: a refused multi lock delays its follower's first attempt" TestACallBehindARefusedMultiLock internal/engine/wait_bound.go \
+	'a.refusedAt, w.shared()' 'a.refusedAt, nil'
 mutate "bound: a new distance is never learned" TestANewDistanceWithJitter internal/script/latency.go \
 	'distancePeriod = 8 * time.Second' 'distancePeriod = time.Hour'
 mutate "bound: a wait for a connection is a delay" TestAWaitForAConnectionIsNoBacklog internal/script/latency.go \

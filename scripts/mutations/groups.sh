@@ -1,14 +1,14 @@
 # Multi locks: taking turns, collecting and backing off.
 mutate "a multi lock never collects" 'TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks/^fair' multilock/wait.go \
-	"age := 300 * time.Millisecond" "age := 20 * time.Second"
+	"wait := 900 * time.Millisecond" "wait := time.Minute"
 mutate "a multi lock always collects" TestTransfersBetweenRandomAccountsRunConcurrently multilock/wait.go \
-	"age := 300 * time.Millisecond" "age := 0 * time.Millisecond"
+	"wait := 900 * time.Millisecond" "wait := 0 * time.Millisecond"
 mutate "a multi lock with a short wait never collects" TestAMultiLockWorksWithAShortWait multilock/wait.go \
-	"time.Until(deadline)/3" "time.Until(deadline)"
+	"min(wait, time.Until(deadline))" "min(wait, 3*time.Until(deadline))"
 mutate "a multi lock mistakes the limit of a first attempt for its wait" TestAMultiLockWorksWithAShortWait multilock/wait.go \
-	"a.Options.Wait/3" "a.Options.Wait"
+	"a.Options.Wait)" "3*a.Options.Wait)"
 mutate "a multi lock with a short wait collects at once" TestMultiLocksWithAShortWaitServeMostOfAPeak multilock/wait.go \
-	"a.Options.Wait/3" "a.Options.Wait/30"
+	"a.Options.Wait)" "a.Options.Wait/10)"
 mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \
 	" && !a.spendSpareTurn(blocker)" ""
 mutate "rivals take turns that they have not earned" TestRivalMultiLocksAmongBusyMembersStillCollect multilock/rivals.go \

@@ -339,3 +339,32 @@ func TestAShortWaitBehindAnUnlimitedOneAcquiresAfterABacklog(t *testing.T) {
 		}
 	})
 }
+
+func TestACallBehindARefusedMultiLockIsNotDelayedByAFullWindow(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 40*time.Millisecond)
+		startBacklog(z, 300, slow)
+		held := z.MustLock(z.Other)
+		multi := z.Client.MultiLock(z.Lock, z.Client.RLock("stock"))
+		z.StartAcquire(func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return nil, multi.Do(ctx, func(context.Context) error { return nil }, opts...)
+		}, holdfast.WithWait(10*time.Second))
+		time.Sleep(400 * time.Millisecond)
+		z.MustUnlock(held)
+		z.AwaitAndUnlock(time.Second, z.StartAcquire(z.Lock.Lock, holdfast.WithWait(time.Second)))
+	})
+}
+
+// A head that gave way instead would send its successor to the back of the window's queue.
+func TestALateHeadWithFollowersPassesAFullWindow(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 40*time.Millisecond)
+		startBacklog(z, 300, slow)
+		held := z.MustLock(z.Other)
+		head := z.StartAcquire(z.Lock.Lock, holdfast.WithWait(800*time.Millisecond))
+		time.Sleep(400 * time.Millisecond)
+		z.StartAcquire(z.Lock.Lock, holdfast.WithWait(800*time.Millisecond))
+		z.MustUnlock(held)
+		z.AwaitAndUnlock(time.Second, head)
+	})
+}
