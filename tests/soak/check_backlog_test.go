@@ -7,14 +7,14 @@ import (
 )
 
 // Lock "a" is free for a second after its refusal, which is the last of several.
-func TestOnlyABacklogExplainsAPause(t *testing.T) {
+func TestOnlyABacklogExplainsADelayedAttempt(t *testing.T) {
 	const refusedAt, acquiredAt = 5000, 6000
 	for name, c := range map[string]struct {
 		change  func(last, other *event)
 		stalled bool
 	}{
 		"a backlog":         {func(_, _ *event) {}, false},
-		"a shorter delay":   {func(last, _ *event) { last.Call = last.Time - 20*ms }, true},
+		"a prompt reply":    {func(last, _ *event) { last.Call = last.Time - 5*ms }, true},
 		"a queue entry":     {func(last, _ *event) { last.Position = 1 }, true},
 		"too few names":     {func(_, other *event) { other.Lock = "a" }, true},
 		"a fair lock":       {func(_, other *event) { other.Lock = "fair:0" }, true},

@@ -24,12 +24,12 @@ const maxStall = 200 * ms
 // delay, and so does a backlog.
 func (a *analysis) findStalls() {
 	global, byLock, faultsByWorker := a.explanations()
-	waits, freezes, pauses := a.waits(), a.machineFreezes(), a.backlogPauses()
+	waits, freezes, delays := a.waits(), a.machineFreezes(), a.backlogDelays()
 	for _, s := range slices.SortedFunc(maps.Keys(waits), func(x, y lockSide) int { return cmp.Compare(x.lock, y.lock) }) {
 		lock, taken := s.lock, merged(a.busySpans(s, waits))
 		absent := a.absences(lock, faultsByWorker)
 		for worker, calls := range waits[s] {
-			excuses := merged(slices.Concat(global, byLock[lock], faultsByWorker[worker], pauses[workerLock{worker, lock}]))
+			excuses := merged(slices.Concat(global, byLock[lock], faultsByWorker[worker], delays[workerLock{worker, lock}]))
 			for _, call := range calls {
 				for _, free := range minus(call, taken) {
 					a.stats.addStall(time.Duration(free.to - free.from))

@@ -236,7 +236,7 @@
 // call waited for the export of its lock.acquire span. In that time its lock does not count
 // as stalled, and its caller cannot observe a loss.
 //
-// A waiter may pause in a backlog, in proportion to the delay of its refusal. That explains a
+// In a backlog, a waiter may delay its next attempt for up to 5 s. That explains a
 // stall only if the worker's recorded operations show the backlog.
 //
 // A dead, stopped or partitioned waiter explains 1.25 s of a stall, but only if the
