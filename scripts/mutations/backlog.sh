@@ -29,7 +29,7 @@ mutate "bound: the lease check fails" TestSharedConformance//standbys internal/a
 mutate "bound: a standby outlasts its check" TestStandbysResumeTheirChecks internal/engine/wait_bound.go \
 	'min(lease, advisory.RestLease)' lease
 mutate "bound: no window" TestABacklogLimitsRepeatedAttempts internal/engine/wait_bound.go \
-	'if limit <= 0 {' 'if limit <= time.Hour {'
+	'limit <= 0' 'limit <= time.Hour'
 mutate "bound: a refusal keeps its place in the window" TestABacklogLimitsRepeatedAttempts internal/engine/wait_bound.go \
 	'<-w.window' ''
 mutate "bound: the window delays without a limit" TestAFullWindowDelays internal/engine/wait_bound.go \
@@ -40,6 +40,8 @@ mutate "bound: the window delays a first attempt" TestFirstAndLastAttemptsPass i
 	'= a.refusedAt,' '= time.Now(),'
 mutate "bound: a refused multi lock delays its follower's first attempt" TestACallBehindARefusedMultiLock internal/engine/wait_bound.go \
 	'a.refusedAt, w.shared()' 'a.refusedAt, nil'
+mutate "bound: jitter fills the window" TestJitterDoesNotDelayRepeatedAttempts internal/script/latency.go \
+	'samples[1]-2*distance' 'time.Second'
 mutate "bound: a new distance is never learned" TestANewDistanceWithJitter internal/script/latency.go \
 	'distancePeriod = 8 * time.Second' 'distancePeriod = time.Hour'
 mutate "bound: a wait for a connection is a delay" TestAWaitForAConnectionIsNoBacklog internal/script/latency.go \
