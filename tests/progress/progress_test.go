@@ -55,6 +55,12 @@ func check(t *testing.T, s scenario, seed uint64) {
 		return
 	}
 	report := r.report()
+	if s.isOrdinary() {
+		if r.checkExclusion(); s.members > 0 {
+			r.checkAgainstNestedLocks(seed, report)
+		}
+		return
+	}
 	if s.isService() {
 		r.checkRecovery(report)
 		return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,7 @@ type run struct {
 	servers []*redistest.Server
 	fleet   [][]*holdfast.Client // by process and server
 	start   time.Time
+	started atomic.Bool    // start is set
 	calls   []*call        // in the order of their arrival
 	pending sync.WaitGroup // calls and faults
 
@@ -59,6 +61,7 @@ func playCalls(t *testing.T, s scenario, seed uint64, calls []*call) *run {
 	}
 	r.setupRequests = r.requestCount()
 	r.start = time.Now()
+	r.started.Store(true)
 	if s.isService() {
 		r.limitCapacity()
 	}
@@ -77,7 +80,7 @@ func (r *run) startCalls(delays dice) {
 	for _, c := range r.calls {
 		at := c.at
 		if *variant != 0 {
-			at += delays.pause(r.gap() / 4)
+			at += delays.pause(r.gap() / time.Duration(4*max(r.locks, 1)))
 		}
 		time.Sleep(at - r.now())
 		r.pending.Go(func() { r.makeCall(c) })
@@ -110,6 +113,14 @@ func (r *run) holdAnotherLock() (unlock func()) {
 
 // open returns the function that makes a call.
 func (r *run) open(c *call) fixture.AcquireFunc {
+	if r.nested && len(c.names) > 1 {
+		return func(ctx context.Context, _ ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return r.lockNested(ctx, c)
+		}
+	}
+	if r.isOrdinary() && r.members == 0 {
+		return r.openAccount(r.fleet[c.client], r.names[c.names[0]], "", 2)
+	}
 	if r.isApplication() {
 		return r.openNames(r.fleet[c.client], c.names).Lock
 	}

@@ -97,6 +97,7 @@ type scenario struct {
 	application // zero if all callers need the same lock
 	pool        // zero if calls arrive in an open loop
 	service     // zero if Redis's capacity is unlimited
+	ordinary    // zero unless the load is compared with a simple control
 }
 
 // recovery is how long service may stay below its usual level after a stall.
@@ -107,6 +108,9 @@ const callBudget = 2000
 
 // drawScenario returns the scenario of a seed. Consecutive seeds cover all kinds.
 func drawScenario(seed uint64) scenario {
+	if seed >= FirstOrdinarySeed {
+		return drawOrdinary(seed)
+	}
 	if seed >= FirstServiceSeed {
 		return drawService(seed)
 	}
@@ -147,6 +151,9 @@ func drawScenario(seed uint64) scenario {
 // drawCalls returns the calls of a scenario, in the order of their arrival.
 func (s scenario) drawCalls(seed uint64) (calls []*call) {
 	d := newDice(seed, 1)
+	if s.isOrdinary() {
+		return s.drawOrdinaryCalls(d)
+	}
 	if s.isApplication() {
 		return s.drawApplicationCalls(d)
 	}
@@ -211,7 +218,9 @@ func (s scenario) phases() (measured []period, stall period) {
 
 func (s scenario) String() string {
 	shape := fmt.Sprintf("%d holders, %d sizes", s.holders, s.sizes)
-	if s.isApplication() {
+	if s.isOrdinary() {
+		shape = s.ordinary.String()
+	} else if s.isApplication() {
 		shape = s.application.String()
 	} else if s.isPool() {
 		shape = s.pool.String()

@@ -32,7 +32,7 @@ func (r *run) startServers(seed uint64) {
 	for _, server := range r.servers {
 		server.SetRoundTrip(r.roundTrip)
 		for i := range r.fleet {
-			r.fleet[i] = append(r.fleet[i], r.connect(server))
+			r.fleet[i] = append(r.fleet[i], r.connect(server, i))
 		}
 	}
 }
@@ -48,7 +48,7 @@ func (r *run) aclRules() []string {
 
 // connect creates a client. It loads its scripts and sends a first batch, for which it needs
 // two extra round trips to test the hooks of its Redis client.
-func (r *run) connect(server *redistest.Server) *holdfast.Client {
+func (r *run) connect(server *redistest.Server, process int) *holdfast.Client {
 	redisOptions := &redis.Options{Addr: server.Addr()}
 	if r.minimalACL {
 		redisOptions.Username, redisOptions.Password = "locker", "CHANGE-ME"
@@ -59,7 +59,7 @@ func (r *run) connect(server *redistest.Server) *holdfast.Client {
 			return backoff.NewExponentialBackOff(backoff.WithInitialInterval(r.retryFor/10), backoff.WithMaxElapsedTime(r.retryFor))
 		}))
 	}
-	rdb := redistest.NewClient(redisOptions)
+	rdb := r.disturb(redisOptions, process)
 	r.Cleanup(func() { _ = rdb.Close() })
 	c := fixture.NewClient(r.T, rdb, options...)
 	var queries sync.WaitGroup

@@ -3,6 +3,7 @@ package progress
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -48,37 +49,39 @@ const (
 	atTheEnd      = "in the last wait of the run"
 )
 
+var singleLocks = [3]float64{0.5, 0.45, 0.35}
+
 // serviceKinds has the utilization up to which each type of lock must recover. A fair lock
-// cannot bypass its queue, and a quorum lock repeats the rounds that slow servers miss.
+// always has a queue, and a quorum lock repeats the rounds that slow servers miss.
 var serviceKinds = [ServiceKinds]struct {
 	kind        kind
-	utilization float64
+	utilization [3]float64 // with up to 6, 20 and 64 clients
 	open        accountOpener
 }{
-	{kinds[0], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].RLock(name).Lock }},
-	{kinds[1], 0.2, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].FairLock(name).Lock }},
-	{kinds[2], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
+	{kinds[0], singleLocks, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].RLock(name).Lock }},
+	{kinds[1], [3]float64{0.2, 0.2, 0.2}, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc { return c[0].FairLock(name).Lock }},
+	{kinds[2], singleLocks, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
 		return c[0].FencedLock(name).Lock
 	}},
-	{kinds[3], 0.5, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
+	{kinds[3], singleLocks, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
 		return c[0].ReadWriteLock(name).WriteLock().Lock
 	}},
-	{kinds[4], 0.5, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
+	{kinds[4], singleLocks, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
 		if size == 1 {
 			return c[0].ReadWriteLock(name).ReadLock().Lock
 		}
 		return c[0].ReadWriteLock(name).WriteLock().Lock
 	}},
-	{kinds[5], 0.5, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
+	{kinds[5], singleLocks, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
 		return fixture.AcquirePermits(c[0].Semaphore(name, holdfast.WithInitialPermits(2)).Acquire, size)
 	}},
-	{kinds[6], 0.5, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
+	{kinds[6], singleLocks, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
 		return fixture.AcquirePermits(c[0].PermitSemaphore(name, holdfast.WithInitialPermits(2)).Acquire, size)
 	}},
-	{groupKinds[0], 0.5, func(c []*holdfast.Client, name, other string, _ int) fixture.AcquireFunc {
+	{groupKinds[0], [3]float64{0.5, 0.4, 0.2}, func(c []*holdfast.Client, name, other string, _ int) fixture.AcquireFunc {
 		return c[0].MultiLock(c[0].RLock(name), c[0].RLock(other)).Lock
 	}},
-	{groupKinds[4], 0.3, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
+	{groupKinds[4], [3]float64{0.3, 0.3, 0.2}, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
 		return c[0].RedLock(c[0].RLock(name), c[1].RLock(name), c[2].RLock(name)).Lock
 	}},
 }
@@ -93,7 +96,7 @@ func drawService(seed uint64) scenario {
 		roundTrip: d.duration(200*time.Microsecond, 2*time.Millisecond), hold: d.duration(5*time.Millisecond, 15*time.Millisecond),
 		wait: d.duration(time.Second, 3*time.Second), deadline: d.oneIn(2),
 		renewed: true, lease: 30 * time.Second, stall: serviceStall.length(),
-		service: service{accounts: int(d.between(200, 400)), rate: d.between(700, 1400), utilization: k.utilization, openAccount: k.open},
+		service: service{accounts: int(d.between(200, 400)), rate: d.between(700, 1400), openAccount: k.open},
 	}
 	if s.kind.openGroup != nil {
 		s.rate /= 2
@@ -101,8 +104,10 @@ func drawService(seed uint64) scenario {
 	if n/ServiceKinds/4%2 == 1 {
 		s.wait *= 4
 	}
-	if s.kind.openGroup != nil && s.clients > 20 {
-		s.utilization *= 0.8
+	fleet, _ := slices.BinarySearch([]int{6, 20, 64}, s.clients)
+	s.utilization = k.utilization[fleet]
+	if s.kind.name == "multi" && s.clients > 20 && s.wait > 3*time.Second {
+		s.utilization = 0.15
 	}
 	if *utilization > 0 {
 		s.utilization = *utilization

@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/progress"
 )
 
-// defaultSeeds returns a short scenario for each type of lock, and the first applications
-// and pools.
+// defaultSeeds returns a short scenario for each type of lock, and the first applications,
+// pools, services and ordinary loads.
 func defaultSeeds() []uint64 {
 	seeds := slices.Clone(progress.QuickSeeds)
 	for i := range uint64(40) {
@@ -34,6 +34,9 @@ func defaultSeeds() []uint64 {
 	}
 	for i := range uint64(progress.ServiceKinds) {
 		seeds = append(seeds, progress.FirstServiceSeed+i)
+	}
+	for i := range uint64(progress.Disturbances) {
+		seeds = append(seeds, progress.FirstOrdinarySeed+i, progress.FirstOrdinaryMultiSeed+i)
 	}
 	return seeds
 }
