@@ -21,7 +21,7 @@ mutate "bound: a standby ignores a free lock" TestStandbysNoticeLocksThatAreFree
 long=true mutate "bound: refusals are not recorded" TestAServiceRecoversFromABacklog internal/engine/wait_bound.go \
 	'Key, delay)' 'Key, 0*delay)'
 mutate "bound: a large multi lock heeds a backlog" TestALargeMultiLockQueuesInABacklog internal/engine/wait_policy.go \
-	'a.members < advisory.BacklogNames && ' ''
+	'a.members < ' '0 < '
 mutate "bound: a quorum member heeds a backlog while others are kept" TestAMultiLockThatKeepsAMemberQueues internal/quorum/gate.go \
 	', KeepsOthers: a.KeepsOthers' ''
 mutate "bound: the lease check fails" TestSharedConformance//standbys internal/advisory/lease.lua \
@@ -40,7 +40,7 @@ mutate "bound: the window delays a first attempt" TestFirstAndLastAttemptsPass i
 	'= a.refusedAt,' '= time.Now(),'
 mutate "bound: a refused multi lock delays its follower's first attempt" TestACallBehindARefusedMultiLock internal/engine/wait_bound.go \
 	'a.refusedAt, w.shared()' 'a.refusedAt, nil'
-mutate "bound: jitter fills the window" TestJitterDoesNotDelayRepeatedAttempts internal/script/latency.go \
+long=true mutate "bound: jitter fills the window" TestJitterRarelyDelays internal/script/latency.go \
 	'samples[1]-2*distance' 'time.Second'
 mutate "bound: a new distance is never learned" TestANewDistanceWithJitter internal/script/latency.go \
 	'distancePeriod = 8 * time.Second' 'distancePeriod = time.Hour'

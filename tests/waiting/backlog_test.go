@@ -368,34 +368,3 @@ func TestALateHeadWithFollowersPassesAFullWindow(t *testing.T) {
 		z.AwaitAndUnlock(time.Second, head)
 	})
 }
-
-func TestJitterDoesNotDelayRepeatedAttempts(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		var slow atomic.Bool
-		var requests atomic.Int64
-		z.Client = z.NewClient(z.Server.Client(z.T, func(o *redis.Options) {
-			o.Dialer = redistest.SlowPath(func() time.Duration {
-				if slow.Load() && requests.Add(1)%2 == 0 {
-					return 80 * time.Millisecond
-				}
-				return 0
-			})
-		}))
-		z.Lock = z.Client.RLock("orders")
-		holds := holdJobs(z, 100)
-		slow.Store(true)
-		var waiters []*fixture.Waiter
-		for _, name := range jobNames(len(holds)) {
-			waiters = append(waiters, z.StartAcquire(z.Client.RLock(name).Lock, holdfast.WithWait(29*time.Second)))
-			time.Sleep(3 * time.Millisecond)
-		}
-		time.Sleep(300 * time.Millisecond)
-		start := time.Now()
-		for _, h := range holds {
-			z.MustUnlock(h)
-		}
-		for _, w := range waiters {
-			z.AcquiresWithin(600*time.Millisecond, start, w)
-		}
-	})
-}
