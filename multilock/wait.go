@@ -19,6 +19,9 @@ import (
 // members: 300 ms, or a third of a short wait. An earlier start serves fewer calls at a peak.
 func (a *acquisition) collectAfter() time.Duration {
 	wait := 900 * time.Millisecond
+	if slices.ContainsFunc(a.members, (*member).isBottleneck) {
+		return wait / 3 // it would keep members for its whole wait at that one
+	}
 	if deadline, limited := a.Wait.Deadline(); limited {
 		wait = min(wait, time.Until(deadline))
 	}

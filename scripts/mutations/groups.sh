@@ -9,6 +9,8 @@ mutate "a multi lock mistakes the limit of a first attempt for its wait" TestAMu
 	"a.Options.Wait)" "3*a.Options.Wait)"
 mutate "a multi lock with a short wait collects at once" TestMultiLocksWithAShortWaitServeMostOfAPeak multilock/wait.go \
 	"a.Options.Wait)" "a.Options.Wait/10)"
+mutate "a multi lock with a short wait collects at a bottleneck" TestMultiLocksFindTheirOverloadedMember multilock/wait.go \
+	"a.members, (*member).isBottleneck)" "a.members[:0], (*member).isBottleneck)"
 mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \
 	" && !a.spendSpareTurn(blocker)" ""
 mutate "rivals take turns that they have not earned" TestRivalMultiLocksAmongBusyMembersStillCollect multilock/rivals.go \
