@@ -11,7 +11,7 @@ import (
 type waitPolicy struct {
 	WaitOptions // zero until Claim.Wait
 
-	queue          string // the purpose of its local wait queue
+	queuesApart    bool // it does not share the local wait queue of single locks
 	acceptsHandoff bool
 	mayOvertake    bool // it is a reader that can be told to pass waiting writers; see Watch
 	mayStandBy     bool // it can afford to lose a few turns, if it has a long wait
@@ -30,10 +30,8 @@ func (a *acquisition) setWaitPolicy(options WaitOptions) {
 		// A large multi lock would look like a backlog by itself.
 		heedsBacklog:  !options.KeepsOthers && a.members < advisory.BacklogNames && !a.singleAttempt && !r.Fair,
 		datesFromCall: !single,
-	}
-	// Such a call may have begun before those in the ordinary queue. A multi lock that takes a
-	// turn joins them anyway: under overload, each queue gets the same number of turns.
-	if !single && !options.AmongSingles {
-		a.policy.queue = "member"
+		// A claim may have begun before the calls in the ordinary queue. A multi lock that takes
+		// a turn joins them anyway: under overload, each queue gets the same number of turns.
+		queuesApart: !single && !options.AmongSingles,
 	}
 }

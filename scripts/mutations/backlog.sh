@@ -1,9 +1,9 @@
 # The bound on advisory queues.
 
 mutate "bound: queues in a backlog" TestQueuesReturnAfterABacklog internal/advisory/bound.go \
-	'b.backlogUntil.Store(&until)' '_ = until'
+	'len(b.delayed) == BacklogNames' 'len(b.delayed) > BacklogNames'
 mutate "bound: a hot lock is a backlog" TestABacklogNeedsRecentDelaysAtManyLocks internal/advisory/bound.go \
-	'r.key == key || ' ''
+	'r.key == key' false
 mutate "bound: distance is a delay" TestADistantRedisKeepsItsQueues internal/script/latency.go \
 	'distance = samples[0]' ''
 mutate "bound: every standby starts a queue" TestAMassTakeoverIsCheapTwiceInARow internal/advisory/ops.go \
