@@ -44,3 +44,30 @@ func TestRoundTripIgnoresAStall(t *testing.T) {
 		want("on a slow server", maxRoundTrip)
 	})
 }
+
+func TestALastingDelayIsADistanceOnlyIfItIsSteadyAndPlausible(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		roundTrips  [2]time.Duration // they alternate every three seconds
+		wantDelayed bool
+	}{
+		"a move":             {[2]time.Duration{70 * ms, 120 * ms}, false},
+		"a varying overload": {[2]time.Duration{70 * ms, 250 * ms}, true},
+		"a steady overload":  {[2]time.Duration{350 * ms, 400 * ms}, true},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			server := redistest.Start(t)
+			s := newSender(t, server.Client(t))
+			server.SetRoundTrip(ms)
+			awaitReplies(t, s.Start(op(add, "k", "")))
+			for start := time.Now(); time.Since(start) < 30*time.Second; time.Sleep(ms) {
+				server.SetRoundTrip(c.roundTrips[time.Since(start)/(3*time.Second)%2])
+				awaitReplies(t, s.Start(op(add, "k", "")))
+			}
+			if _, usual, _ := s.Delay("k"); usual > 0 != c.wantDelayed {
+				t.Errorf("got a delay of %v, want a positive one: %t", usual, c.wantDelayed)
+			}
+		})
+	}
+}

@@ -43,7 +43,11 @@ mutate "bound: a refused multi lock delays its follower's first attempt" TestACa
 long=true mutate "bound: jitter fills the window" TestJitterRarelyDelays internal/script/latency.go \
 	'samples[1]-2*distance' 'time.Second'
 mutate "bound: a new distance is never learned" TestANewDistanceWithJitter internal/script/latency.go \
-	'distancePeriod = 8 * time.Second' 'distancePeriod = time.Hour'
+	'>= steadyFor' '>= time.Hour'
+mutate "bound: a steady overload is a distance" TestALastingDelay internal/script/latency.go \
+	' && l.low < maxDistance' ''
+mutate "bound: a varying delay is a distance" TestALastingDelay internal/script/latency.go \
+	'l.high > 2*l.low' 'l.high > 20*l.low'
 mutate "bound: a wait for a connection is a delay" TestAWaitForAConnectionIsNoBacklog internal/script/latency.go \
 	'took - unsent' took
 mutate "bound: losers use the slots of new standbys" TestIdleLosersLeaveTheSlots internal/advisory/bound.go \

@@ -205,7 +205,7 @@ func (s scenario) phases() (measured []period, stall period) {
 		return nil, period{s.length / 3, s.length/3 + s.stall}
 	}
 	if s.isService() {
-		return nil, serviceStall
+		return nil, period{serviceStall.from, serviceStall.from + s.stall}
 	}
 	length, start := time.Duration(s.turns)*s.interval(), s.wait+10*s.interval()
 	measured = []period{{start, start + length}}

@@ -21,6 +21,8 @@ type service struct {
 	rate        float64 // calls a second
 	utilization float64 // the fraction of Redis's capacity that they need before the stall
 	openAccount accountOpener
+
+	overload time.Duration // how long Redis needs three times as long per command, instead of the stall
 }
 
 // An accountOpener returns the function that locks an account. c has one client per server.
@@ -38,8 +40,16 @@ func (s service) String() string {
 var (
 	calibration  = period{time.Second, 2 * time.Second}
 	serviceStall = period{3 * time.Second, 5 * time.Second}
-	recovered    = period{10 * time.Second, 12 * time.Second}
 )
+
+// recovered returns the period in which calls must succeed again.
+func (s service) recovered() period {
+	from := serviceStall.to + 5*time.Second
+	if s.overload > 0 {
+		from += s.overload + 3*time.Second // 10 s after it
+	}
+	return period{from, from + 2*time.Second}
+}
 
 // The classes of a service's calls, by their arrival.
 const (
@@ -120,6 +130,7 @@ func drawService(seed uint64) scenario {
 // drawServiceCalls keeps up the load for the whole wait of the calls that are measured. They
 // would otherwise succeed even in a lasting backlog.
 func (s scenario) drawServiceCalls(d dice) (calls []*call) {
+	recovered := s.recovered()
 	for at := time.Duration(0); at < recovered.to+s.wait; at += d.pause(s.gap()) {
 		c := &call{at: at, class: inBacklog, client: d.IntN(s.clients), size: 1 + d.IntN(2), work: d.about(s.hold)}
 		c.accounts = [2]string{fmt.Sprint("shop:", d.IntN(s.accounts)), fmt.Sprint("shop:", d.IntN(s.accounts))}
@@ -156,20 +167,24 @@ func (r *run) limitCapacity() {
 		before := commands()
 		time.Sleep(calibration.length())
 		serviceTime := time.Duration(r.utilization * float64(calibration.length()) / float64(commands()-before))
-		for _, p := range processors {
-			p.SetServiceTime(serviceTime)
-		}
 		var busy []int64
-		for r.now() < recovered.to {
+		for r.now() < r.recovered().to {
+			current := serviceTime
+			if (period{serviceStall.from, serviceStall.from + r.overload}).contains(r.now()) {
+				current *= 3
+			}
+			for _, p := range processors {
+				p.SetServiceTime(current)
+			}
 			before = commands()
 			time.Sleep(time.Second)
-			busy = append(busy, 100*(commands()-before)*int64(serviceTime)/int64(time.Second))
+			busy = append(busy, 100*(commands()-before)*int64(current)/int64(time.Second))
 		}
 		r.Logf("%v a command; Redis's utilization in each second from %v: %v", serviceTime, calibration.to, busy)
 	})
 }
 
-// checkRecovery requires that 95% of the calls succeed from five seconds after the stall.
+// checkRecovery requires that 95% of the calls succeed in the period of service.recovered.
 func (r *run) checkRecovery(report Report) {
 	if o := report.Classes[afterRecovery]; 100*o.Completed < 95*o.Calls() {
 		r.Errorf("recovery: got %v, want 95%% completed", o)
@@ -187,4 +202,14 @@ func TestAServiceRecoversFromABacklog(t *testing.T) {
 		seed := first + i
 		redistest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) { check(t, drawService(seed), seed) })
 	}
+}
+
+// The clients must not learn the delay as a longer distance.
+func TestAServiceRecoversFromALongOverload(t *testing.T) {
+	redistest.Long(t) // TestALastingDelayIsADistanceOnlyIfItIsSteadyAndPlausible covers the rule
+	t.Parallel()
+	const seed = FirstServiceSeed
+	s := drawService(seed)
+	s.stall, s.overload = 0, 25*time.Second
+	redistest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) { check(t, s, seed) })
 }
