@@ -20,7 +20,7 @@ import (
 func (a *acquisition) collectAfter() time.Duration {
 	wait := 900 * time.Millisecond
 	if slices.ContainsFunc(a.members, (*member).isBottleneck) {
-		return wait / 3 // it would keep members for its whole wait at that one
+		return wait / 3 // it might keep members for its whole wait at that one
 	}
 	if deadline, limited := a.Wait.Deadline(); limited {
 		wait = min(wait, time.Until(deadline))

@@ -109,7 +109,7 @@ type CallInfo struct {
 	Waits bool
 	// Waited is how long the call has waited so far.
 	Waited time.Duration
-	// Queued is true if a refusal leaves the caller with an entry in the advisory queue.
+	// Queued is true if a refusal is sure to leave the caller with an entry in the advisory queue.
 	Queued bool
 }
 

@@ -22,10 +22,6 @@ import (
 // outageQueues has the queues of the quorum locks whose first member belongs to one client.
 type outageQueues struct{ waitline.Queues[struct{}] }
 
-func (a *Acquisition) outageQueues() *outageQueues {
-	return engine.StateOf[outageQueues](engine.EngineOf(a.Group.Locks[0]))
-}
-
 // outageName identifies the calls whose rounds fail alike. It includes the lease, which
 // determines a round's timeout.
 func (a *Acquisition) outageName() waitline.Name {
@@ -50,7 +46,8 @@ func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
 	if a.blockedByErrorReplies(res) || a.Group.OuterHold(a.ctx) != nil {
 		a.leaveOutage()
 	} else if a.outage == nil {
-		a.outage, _ = a.outageQueues().Join(a.outageName(), waitline.Request[struct{}]{})
+		queues := engine.StateOf[outageQueues](engine.EngineOf(a.Group.Locks[0]))
+		a.outage, _ = queues.Join(a.outageName(), waitline.Request[struct{}]{})
 	} else {
 		a.outage.ShareFailure(a.lastErr)
 	}

@@ -47,25 +47,28 @@ func TestRoundTripIgnoresAStall(t *testing.T) {
 
 func TestALastingDelayIsADistanceOnlyIfItIsSteadyAndPlausible(t *testing.T) {
 	t.Parallel()
-	const ms = time.Millisecond
+	const ms, s = time.Millisecond, time.Second
+	type phase struct{ roundTrip, length time.Duration }
 	for name, c := range map[string]struct {
-		roundTrips  [2]time.Duration // they alternate every three seconds
+		phases      []phase
 		wantDelayed bool
 	}{
-		"a move":             {[2]time.Duration{70 * ms, 120 * ms}, false},
-		"a varying overload": {[2]time.Duration{70 * ms, 250 * ms}, true},
-		"a steady overload":  {[2]time.Duration{350 * ms, 400 * ms}, true},
+		"a move":             {[]phase{{70 * ms, 5 * s}, {120 * ms, 5 * s}}, false},
+		"a move and a stall": {[]phase{{70 * ms, 18 * s}, {s, 5 * s}, {80 * ms, s}}, false},
+		"a varying overload": {[]phase{{70 * ms, 6 * s}, {250 * ms, 6 * s}, {70 * ms, 6 * s}}, true},
+		"a steady overload":  {[]phase{{350 * ms, 30 * s}}, true},
+		"an overload that grows once it is taken for a move": {[]phase{{70 * ms, 10 * s}, {s, 5 * s}, {80 * ms, s}}, true},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			server := redistest.Start(t)
-			s := newSender(t, server.Client(t))
-			server.SetRoundTrip(ms)
-			awaitReplies(t, s.Start(op(add, "k", "")))
-			for start := time.Now(); time.Since(start) < 30*time.Second; time.Sleep(ms) {
-				server.SetRoundTrip(c.roundTrips[time.Since(start)/(3*time.Second)%2])
-				awaitReplies(t, s.Start(op(add, "k", "")))
+			sender := newSender(t, server.Client(t))
+			for _, p := range append([]phase{{ms, 50 * ms}}, c.phases...) {
+				server.SetRoundTrip(p.roundTrip)
+				for start := time.Now(); time.Since(start) < p.length; time.Sleep(ms) {
+					awaitReplies(t, sender.Start(op(add, "k", "")))
+				}
 			}
-			if _, usual, _ := s.Delay("k"); usual > 0 != c.wantDelayed {
+			if _, usual, _ := sender.Delay("k"); (usual > 0) != c.wantDelayed {
 				t.Errorf("got a delay of %v, want a positive one: %t", usual, c.wantDelayed)
 			}
 		})

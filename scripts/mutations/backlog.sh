@@ -43,11 +43,15 @@ mutate "bound: a refused multi lock delays its follower's first attempt" TestACa
 long=true mutate "bound: jitter fills the window" TestJitterRarelyDelays internal/script/latency.go \
 	'samples[1]-2*distance' 'time.Second'
 mutate "bound: a new distance is never learned" TestANewDistanceWithJitter internal/script/latency.go \
-	'>= steadyFor' '>= time.Hour'
+	'= 8 * time.Second,' '= time.Hour,'
 mutate "bound: a steady overload is a distance" TestALastingDelay internal/script/latency.go \
-	' && l.low < maxDistance' ''
+	'min(2*l.low, maxDistance)' '2*l.low'
 mutate "bound: a varying delay is a distance" TestALastingDelay internal/script/latency.go \
-	'l.high > 2*l.low' 'l.high > 20*l.low'
+	'min(2*l.low, maxDistance)' maxDistance
+mutate "bound: a distance is kept at once" TestALastingDelay internal/script/latency.go \
+	'>= 2*steadyFor' '>= steadyFor'
+mutate "bound: a stall erases a distance" TestALastingDelay internal/script/latency.go \
+	'>= 2*steadyFor' '>= time.Hour'
 mutate "bound: a wait for a connection is a delay" TestAWaitForAConnectionIsNoBacklog internal/script/latency.go \
 	'took - unsent' took
 mutate "bound: losers use the slots of new standbys" TestIdleLosersLeaveTheSlots internal/advisory/bound.go \

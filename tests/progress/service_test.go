@@ -22,7 +22,9 @@ type service struct {
 	utilization float64 // the fraction of Redis's capacity that they need before the stall
 	openAccount accountOpener
 
-	overload time.Duration // how long Redis needs three times as long per command, instead of the stall
+	// Instead of the stall, each command may take slowdown times as long for a while.
+	overload time.Duration
+	slowdown int
 }
 
 // An accountOpener returns the function that locks an account. c has one client per server.
@@ -171,7 +173,7 @@ func (r *run) limitCapacity() {
 		for r.now() < r.recovered().to {
 			current := serviceTime
 			if (period{serviceStall.from, serviceStall.from + r.overload}).contains(r.now()) {
-				current *= 3
+				current *= time.Duration(r.slowdown)
 			}
 			for _, p := range processors {
 				p.SetServiceTime(current)
@@ -209,7 +211,9 @@ func TestAServiceRecoversFromALongOverload(t *testing.T) {
 	redistest.Long(t) // TestALastingDelayIsADistanceOnlyIfItIsSteadyAndPlausible covers the rule
 	t.Parallel()
 	const seed = FirstServiceSeed
-	s := drawService(seed)
-	s.stall, s.overload = 0, 25*time.Second
-	redistest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) { check(t, s, seed) })
+	for _, slowdown := range []int{2, 3} {
+		s := drawService(seed)
+		s.stall, s.overload, s.slowdown = 0, 25*time.Second, slowdown
+		redistest.RunVirtual(t, fmt.Sprint(slowdown, " times slower"), func(t *testing.T) { check(t, s, seed) })
+	}
 }
