@@ -17,10 +17,13 @@ import (
 
 // collectAfter returns the age from which a call that could not use a turn collects its
 // members: 300 ms, or a third of a short wait. An earlier start serves fewer calls at a peak.
-func (a *acquisition) collectAfter() time.Duration {
+func (a *acquisition) collectAfter(blocker *member) time.Duration {
 	wait := 900 * time.Millisecond
-	if slices.ContainsFunc(a.members, (*member).isBottleneck) {
-		return wait / 3 // it might keep members for its whole wait at that one
+	isSpread := 1+len(blocker.batchAmong(a.singles)) < len(a.members)
+	// At a bottleneck, it might keep members for its whole wait. Across batches, the queue at a
+	// fair member that it keeps would also look like the bottleneck, and then remain one.
+	if slices.ContainsFunc(a.members, func(m *member) bool { return m.isBottleneck() || isSpread && m.isFair() }) {
+		return wait / 3
 	}
 	if deadline, limited := a.Wait.Deadline(); limited {
 		wait = min(wait, time.Until(deadline))
@@ -65,7 +68,7 @@ func (a *acquisition) waitFor(last outcome) outcome {
 	blocker := last.blocker
 	if a.waitingSince.IsZero() {
 		a.waitingSince, a.collection = time.Now(), newCollection(a.members)
-		a.overdueAfter = a.collectAfter()
+		a.overdueAfter = a.collectAfter(blocker)
 		a.stopFirstLook = a.scheduleFirstLook()
 		a.joinRivals()
 	}

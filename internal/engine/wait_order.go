@@ -48,8 +48,7 @@ const minWork = time.Millisecond
 // watchWork reports to the queue whether the request outlasts h.
 func (w *localWaiter) watchWork(h *holding.Hold) {
 	defer func() { _ = recover() }() // a panic in the context must not leak the hold
-	entry := w.entry
-	done := w.a.ctx.Done()
+	entry, done := w.entry, w.a.ctx.Done()
 	if done == nil {
 		return
 	}

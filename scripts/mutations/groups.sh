@@ -10,7 +10,9 @@ mutate "a multi lock mistakes the limit of a first attempt for its wait" TestAMu
 mutate "a multi lock with a short wait collects at once" TestMultiLocksWithAShortWaitServeMostOfAPeak multilock/wait.go \
 	"a.Options.Wait)" "a.Options.Wait/10)"
 mutate "a multi lock with a short wait collects at a bottleneck" TestMultiLocksFindTheirOverloadedMember multilock/wait.go \
-	"a.members, (*member).isBottleneck)" "a.members[:0], (*member).isBottleneck)"
+	"m.isBottleneck() || isSpread" isSpread
+long=true mutate "a multi lock with a short wait collects fair members of several servers" TestMultiLocksAreServedBesideAnOverloadedFairLock multilock/wait.go \
+	" || isSpread && m.isFair()" " || isSpread && false"
 mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \
 	" && !a.spendSpareTurn(blocker)" ""
 mutate "rivals take turns that they have not earned" TestRivalMultiLocksAmongBusyMembersStillCollect multilock/rivals.go \

@@ -46,6 +46,14 @@ func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
 	}
 }
 
+// In this scenario, calls that collect early make their other member look overloaded.
+func TestMultiLocksAreServedBesideAnOverloadedFairLock(t *testing.T) {
+	redistest.Long(t) // TestMultiLocksFindTheirOverloadedMember is quicker
+	t.Parallel()
+	const seed = FirstGroupSeed + 57
+	redistest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) { check(t, drawScenario(seed), seed) })
+}
+
 func check(t *testing.T, s scenario, seed uint64) {
 	t.Log(s)
 	r := play(t, s, seed)

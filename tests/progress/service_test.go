@@ -119,7 +119,7 @@ func drawService(seed uint64) scenario {
 	fleet, _ := slices.BinarySearch([]int{6, 20, 64}, s.clients)
 	s.utilization = k.utilization[fleet]
 	if s.kind.name == "multi" && s.clients > 20 && s.wait > 3*time.Second {
-		s.utilization = 0.15
+		s.utilization = 0.1
 	}
 	if *utilization > 0 {
 		s.utilization = *utilization
