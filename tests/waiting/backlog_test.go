@@ -83,6 +83,7 @@ func TestQueuesReturnAfterABacklog(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		holdJobs(z, 50)
 		server := limitCapacity(z, time.Millisecond)
+		z.TryAll(z.Client, jobNames(50)) // a refusal may be judged by the previous round trip
 		awaitJobs(z, 50)
 		time.Sleep(time.Second)
 		if got := queueCount(z); got > 16 {
@@ -257,6 +258,10 @@ func changeHands(z *fixture.Env, n, seconds int) {
 func startBacklog(z *fixture.Env, n int, slow *atomic.Bool) ([]holdfast.Hold, []*fixture.Waiter) {
 	holds := holdJobs(z, n)
 	slow.Store(true)
+	// The window needs four slow round trips, and the waiters' attempts may share fewer.
+	for range 2 {
+		z.MustUnlock(z.MustLock(z.Lock))
+	}
 	waiters := awaitJobs(z, n)
 	changeHands(z, n, 2)
 	return holds, waiters
