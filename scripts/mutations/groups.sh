@@ -9,8 +9,8 @@ mutate "a multi lock mistakes the limit of a first attempt for its wait" TestAMu
 	"a.Options.Wait)" "3*a.Options.Wait)"
 mutate "a multi lock with a short wait collects at once" TestMultiLocksWithAShortWaitServeMostOfAPeak multilock/wait.go \
 	"a.Options.Wait)" "a.Options.Wait/10)"
-mutate "a multi lock with a short wait collects at a bottleneck" TestMultiLocksFindTheirOverloadedMember multilock/wait.go \
-	"m.isBottleneck() || isSpread" isSpread
+mutate "a multi lock with a short wait always collects early" TestMultiLocksFindTheirOverloadedMember multilock/wait.go \
+	"m.isBottleneck() || isSpread && m.isFair()" "isSpread && false"
 long=true mutate "a multi lock with a short wait collects fair members of several servers" TestMultiLocksAreServedBesideAnOverloadedFairLock multilock/wait.go \
 	" || isSpread && m.isFair()" " || isSpread && false"
 mutate "a multi lock ignores its rivals" TestMultiLocksKeepTheirThroughputAtAPeak multilock/wait.go \

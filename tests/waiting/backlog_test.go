@@ -83,7 +83,10 @@ func TestQueuesReturnAfterABacklog(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		holdJobs(z, 50)
 		server := limitCapacity(z, time.Millisecond)
-		z.TryAll(z.Client, jobNames(50)) // a refusal may be judged by the previous round trip
+		// A refusal may be judged by the previous round trip, so that one is slow too.
+		z.Server.SetRoundTrip(30 * time.Millisecond)
+		z.MustUnlock(z.MustLock(z.Lock))
+		z.Server.SetRoundTrip(redistest.RoundTrip)
 		awaitJobs(z, 50)
 		time.Sleep(time.Second)
 		if got := queueCount(z); got > 16 {
