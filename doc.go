@@ -134,6 +134,7 @@
 // comes from Do or [locking.Hold.Context]. In that case the same owner gains another
 // hold, and the lock is released when all of its holds are unlocked, in any order.
 // Goroutines that share such a context are one owner, so they can all enter concurrently.
+// Give a goroutine [WithoutHolds] of the context if it must wait for its turn.
 //
 // # Waits and leases
 //

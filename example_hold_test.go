@@ -32,6 +32,30 @@ func ExampleHold() {
 	// Output: <nil>
 }
 
+// The goroutine starts under the lock, but runs its work only after Do has released it.
+func ExampleWithoutHolds() {
+	client, stop := start()
+	defer stop()
+	order := client.RLock("lock:orders:42")
+	audited := make(chan error)
+
+	_ = order.Do(context.Background(), func(held context.Context) error {
+		go func() {
+			audited <- order.Do(holdfast.WithoutHolds(held), func(context.Context) error {
+				fmt.Println("auditing")
+				return nil
+			}, holdfast.WithWait(time.Minute))
+		}()
+		fmt.Println("updating")
+		return nil
+	})
+	fmt.Println(<-audited)
+	// Output:
+	// updating
+	// auditing
+	// <nil>
+}
+
 func ExampleHold_name() {
 	ctx := context.Background()
 	client, stop := start()

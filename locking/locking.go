@@ -93,6 +93,10 @@ type Lock interface {
 	// IsHeld reports whether the owner that ctx carries (see Hold.Context) holds the
 	// lock. It returns false if ctx carries no owner. A multi lock requires all members
 	// to be held, and a quorum lock requires a majority.
+	//
+	// IsHeld and HoldCount accept a context that was canceled by the end of a hold. Once
+	// the owner has unlocked all of its holds or lost them, they return false and 0
+	// without an error, even while Redis is down.
 	IsHeld(ctx context.Context) (bool, error)
 
 	// HoldCount returns the number of holds that the owner in ctx has yet to unlock. It
@@ -139,7 +143,7 @@ type Hold interface {
 	//
 	// The context carries the hold's owner, or the owners of all members. Acquiring a
 	// lock of the same client and name with it reenters. All goroutines that share the
-	// context act as that one owner.
+	// context act as that one owner, unless they remove it with holdfast.WithoutHolds.
 	//
 	// After the last Unlock, acquiring with the context fails with ErrUnlocked. If the
 	// cancellation is removed with context.WithoutCancel, the call waits as a new owner

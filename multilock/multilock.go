@@ -126,15 +126,19 @@ func (l *Multi) IsLocked(ctx context.Context) (bool, error) {
 }
 
 // IsHeld reports whether every member is held by the owner that ctx carries for it (see
-// [locking.Hold]). It returns an error if any member cannot be queried.
+// [locking.Hold]). It has the errors of [Multi.HoldCount].
 func (l *Multi) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
 
 // HoldCount returns the smallest of the members' hold counts for the owners that ctx
-// carries, or 0 if it carries none. It returns an error if any member cannot be queried.
+// carries, or 0 if it carries none or one has ended. Otherwise it returns an error if any
+// member cannot be queried.
 func (l *Multi) HoldCount(ctx context.Context) (int, error) {
+	if slices.ContainsFunc(l.group.Parts, func(part group.Part) bool { return group.HasEnded(ctx, part) }) {
+		return 0, nil
+	}
 	counts, err := queryAll(ctx, l.group, "count holds of", locking.Lock.HoldCount)
 	if err != nil {
 		return 0, err

@@ -188,16 +188,19 @@ func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
 }
 
 // IsHeld reports whether the owners that ctx carries (see [locking.Hold]) hold a majority
-// of the members. It returns an error unless a majority can be queried.
+// of the members. It has the errors of [Lock.HoldCount].
 func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
 
 // HoldCount returns the highest hold count that a majority of the members reaches for the
-// owners that ctx carries, or 0 if it carries none. It returns an error unless a majority
-// can be queried.
+// owners that ctx carries, or 0 if it carries none or their hold has ended. Otherwise it
+// returns an error unless a majority can be queried.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
+	if group.HasEnded(ctx, l) {
+		return 0, nil
+	}
 	counts, err := queryMajority(l, "count holds of", func(m *engine.Lock) (int, error) {
 		return m.HoldCount(ctx)
 	}, func(n int) bool { return n > 0 }, allEqual)

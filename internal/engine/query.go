@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,6 +19,14 @@ func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
 	}
 	o, _ := ctx.Value(l.resource.ContextKey).(*holding.Owner)
 	return o
+}
+
+// OwnerHolds reports whether ctx carries an owner of l, and whether that owner still holds
+// the lock as far as this process knows. An owner that has ended or has no holds does not,
+// even if its release has not reached Redis yet.
+func OwnerHolds(ctx context.Context, l *Lock) (carried, holds bool) {
+	o := OwnerFromContext(ctx, l)
+	return o != nil, o != nil && o.EndCause() == nil && o.Count() > 0
 }
 
 // query is Object.Query for any form of reply. parse must return the reply's error, if any.
@@ -74,9 +83,7 @@ type inspection struct {
 // the operation in errors.
 func (l *Lock) inspect(ctx context.Context, opName string) (inspection, error) {
 	o, owner := OwnerFromContext(ctx, l), ""
-	// An owner that has ended or has no holds does not hold the lock, even if its release
-	// has not reached Redis yet.
-	if o != nil && o.EndCause() == nil && o.Count() > 0 {
+	if _, holds := OwnerHolds(ctx, l); holds {
 		owner = o.ID
 	}
 	v, err := ObjectOf(l).Query(ctx, opName, 2, func(key string) script.Op { return l.traits.Lock.Inspect(key, owner) })
@@ -105,8 +112,21 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 
 // HoldCount returns how many holds of the owner that ctx carries are not unlocked yet.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
+	carried, holds := OwnerHolds(ctx, l)
+	if carried && !holds {
+		return 0, nil // Redis, which may be down, cannot change that
+	}
+	if holds && isEndOfHold(context.Cause(ctx)) {
+		// A reentrant hold or one of another lock has ended. The caller had to pass this
+		// context, and has not canceled it.
+		ctx = context.WithoutCancel(ctx)
+	}
 	i, err := l.inspect(ctx, "count holds of")
 	return i.count, err
+}
+
+func isEndOfHold(cause error) bool {
+	return errors.Is(cause, locking.ErrUnlocked) || errors.Is(cause, locking.ErrLost) || errors.Is(cause, locking.ErrClosed)
 }
 
 // RemainingTTL returns how long Redis keeps the lock unless it is renewed. It returns

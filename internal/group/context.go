@@ -146,3 +146,18 @@ func (h *Hold) RemovePending(c holding.OwnerLookup) {
 	defer h.mu.Unlock()
 	h.pending = slices.DeleteFunc(h.pending, func(other holding.OwnerLookup) bool { return other == c })
 }
+
+// WithoutHolds returns a copy of ctx that carries no owner and no group hold. An acquire with
+// it creates a new owner, so Redis excludes it like a caller in another process.
+func WithoutHolds(ctx context.Context) context.Context { return withoutHolds{ctx} }
+
+type withoutHolds struct{ context.Context }
+
+// Value hides every key that the context of a single or group hold answers.
+func (c withoutHolds) Value(key any) any {
+	switch key.(type) {
+	case holding.ContextKey, holding.FencedKey, holding.CarrierKey, groupKey:
+		return nil
+	}
+	return c.Context.Value(key)
+}

@@ -250,6 +250,20 @@ func (g *Group) OuterHold(ctx context.Context) *Hold {
 	return nil
 }
 
+// HasEnded reports whether ctx carries owners of a single or quorum lock, but no majority of
+// them still holds it. The caller then does not hold that lock, whatever Redis would reply.
+func HasEnded(ctx context.Context, part Part) bool {
+	members, carriesAny, held := Members(part), false, 0
+	for _, m := range members {
+		carried, holds := engine.OwnerHolds(ctx, m)
+		carriesAny = carriesAny || carried
+		if holds {
+			held++
+		}
+	}
+	return carriesAny && 2*held <= len(members)
+}
+
 // CheckReentry returns an error that wraps ErrLost if ctx carries a lost hold of this
 // group. Checking the members is not enough: a majority of them may never have been part
 // of that hold, or may have been released when it ended.

@@ -58,3 +58,11 @@ mutate "borrowed memory: a lock keeps the caller's name" TestConstructorsAndOpti
 	"strings.Clone(name)" "strings.TrimSpace(name)"
 mutate "borrowed memory: a command keeps the caller's owner" TestCallsCopyTheirIDs holder.go \
 	"strings.Clone(owner)" "strings.TrimSpace(owner)"
+
+# Contexts without holds, and those of holds that have ended.
+mutate "WithoutHolds keeps the owners" TestWithoutHoldsHidesOnlyEarlierHolds \
+	internal/group/context.go "case holding.ContextKey, " "case "
+mutate "WithoutHolds keeps the holds for deadlock detection" TestWaitingWithoutHoldsIsNoDeadlock \
+	internal/group/context.go "holding.CarrierKey, groupKey" "groupKey"
+mutate "a lost multi lock queries its other members" TestALostHoldIsNotHeldWhileRedisIsDown/multi \
+	multilock/multilock.go "return group.HasEnded(ctx, part)" "return false"

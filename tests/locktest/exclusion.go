@@ -127,6 +127,33 @@ var exclusion = []scenario{
 		f.wantErr("this lock of another client", err, holdfast.ErrNotAcquired)
 		f.mustUnlock(h)
 	}},
+	{"a goroutine with WithoutHolds waits for its turn and outlives Do", func(f *fixture) {
+		name, clients := f.name(), f.clients()
+		l, conflicting := f.lockOf(clients, name), f.lockOf(clients, name)
+		var turn holdfast.Hold
+		done := make(chan struct{})
+		f.wantErr("Do", l.Do(f.ctx(), func(held context.Context) error {
+			detached := holdfast.WithoutHolds(held)
+			if n, err := l.HoldCount(detached); n != 0 || err != nil {
+				f.Errorf("HoldCount: got %d %v, want 0", n, err)
+			}
+			if token, ok := holdfast.FencingToken(detached); ok {
+				f.Errorf("got the fencing token %d, want none", token)
+			}
+			_, err := conflicting.TryLock(detached, 0, 0)
+			f.wantErr("TryLock during Do", err, holdfast.ErrNotAcquired)
+			go func() {
+				defer close(done)
+				var err error
+				turn, err = conflicting.Lock(detached, holdfast.WithWait(time.Minute))
+				f.wantErr("Lock in the goroutine", err, nil)
+			}()
+			return nil
+		}), nil)
+		if <-done; turn != nil {
+			f.mustUnlock(turn)
+		}
+	}},
 	{"the context of an unlocked hold acquires as a new owner", func(f *fixture) {
 		l := f.lock(f.name())
 		h := f.mustLock(l)

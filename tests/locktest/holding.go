@@ -90,8 +90,21 @@ var holding = []scenario{
 		f.wantErr("reentry", err, holdfast.ErrLost)
 		_, err = mine.Lock(context.WithoutCancel(ctx))
 		f.wantErr("reentry without its cancellation", err, holdfast.ErrLost)
+		f.wantHoldCount("after the loss", mine, ctx, 0)
 		f.wantErr("the next hold", next.Err(), nil)
 		f.mustUnlock(next)
+		f.mustUnlock(f.mustLockWith(holdfast.WithoutHolds(ctx), mine))
+	}},
+	{"IsHeld and HoldCount accept the context of a hold that has ended", func(f *fixture) {
+		l := f.lock(f.name())
+		outer := f.mustLock(l)
+		held := outer.Context(f.ctx())
+		inner := f.mustLockWith(held, l)
+		reentered := inner.Context(held)
+		f.mustUnlock(inner)
+		f.wantHoldCount("after the inner Unlock", l, reentered, 1)
+		f.mustUnlock(outer)
+		f.wantHoldCount("after the last Unlock", l, held, 0)
 	}},
 	{"Unlock and Err return ErrLost after ForceUnlock", func(f *fixture) {
 		name := f.name()
@@ -221,4 +234,15 @@ var holding = []scenario{
 		}()
 		f.wantFree(f.lock(name))
 	}},
+}
+
+// wantHoldCount checks the results of HoldCount and IsHeld.
+func (f *fixture) wantHoldCount(when string, l holdfast.Lock, ctx context.Context, want int) {
+	f.Helper()
+	if n, err := l.HoldCount(ctx); n != want || err != nil {
+		f.Errorf("HoldCount %s: got %d %v, want %d", when, n, err, want)
+	}
+	if held, err := l.IsHeld(ctx); held != (want > 0) || err != nil {
+		f.Errorf("IsHeld %s: got %v %v, want %v", when, held, err, want > 0)
+	}
 }
