@@ -167,7 +167,7 @@ func (r *checkReport) addError(server string, err error) {
 	if redis.HasErrorPrefix(err, "NOREPLICAS") {
 		err = fmt.Errorf("%s until the master has the replicas that its min-replicas-to-write requires: %w", noLocks, err)
 	}
-	r.addFailure(findingKindOf(err), server, err)
+	r.addFailure(findingKindOf(err), server, script.ExplainUnknownMaster(err))
 }
 
 const noLocks = "no lock can be granted"

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // handleFrame processes the result of one read, which is a frame or an error. If it
@@ -51,7 +53,7 @@ func (s *session) handleFrame(frame any, err error) error {
 // of the connection or of the whole server.
 func isCommandError(err error) bool {
 	var redisErr redis.Error
-	return errors.As(err, &redisErr) && !hasPrefix(err, "READONLY", "LOADING", "NOAUTH", "WRONGPASS")
+	return errors.As(script.ExplainUnknownMaster(err), &redisErr) && !hasPrefix(err, "READONLY", "LOADING", "NOAUTH", "WRONGPASS")
 }
 
 // handleSubscribed processes a subscription confirmation. It wakes the channel's waiters,

@@ -31,7 +31,7 @@ var (
 // error and retries: renewals, rollbacks, Lead, and Observe after its first state. Nobody
 // would restart it when the cause has been fixed, as a stale password is within seconds.
 func (b *Backend) Classify(err error) (retry bool, explained error) {
-	err = b.explainClientMismatch(err)
+	err = b.explainClientMismatch(script.ExplainUnknownMaster(err))
 	return CanRetry(err), err
 }
 

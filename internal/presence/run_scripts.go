@@ -72,5 +72,5 @@ func runPipelined(ctx context.Context, rdb redis.UniversalClient, lua *redis.Scr
 
 func gotNoReply(err error) bool {
 	var reply redis.Error
-	return err != nil && !errors.As(err, &reply)
+	return err != nil && !errors.As(script.ExplainUnknownMaster(err), &reply)
 }

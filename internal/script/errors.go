@@ -32,7 +32,7 @@ const (
 var transientClientErrors = []string{
 	"redis: cluster topology contains a node that is not online",
 	"redis: cluster has no nodes",
-	"redis: all sentinels specified in configuration are unreachable",
+	noMasterAddress,
 	"redis: connection is not usable",
 	"redis: connection not available for write operation",
 	"redis: Conn is in a bad state",
@@ -43,6 +43,24 @@ var transientClientErrors = []string{
 	"state machine is closed",
 	"state transition timeout",
 	"panic in queuedNewConn",
+}
+
+// noMasterAddress begins go-redis's error if no sentinel has named the master. The error
+// wraps that of each sentinel.
+const noMasterAddress = "redis: all sentinels specified in configuration are unreachable"
+
+// errUnknownMaster is temporary, because a sentinel that is being configured does not know
+// a correct name either. go-redis does not expose the name.
+var errUnknownMaster = errors.New("holdfast: no reachable sentinel knows the master name; check the Redis client's MasterName")
+
+// ExplainUnknownMaster replaces the error of a failed dial if a sentinel has replied that it
+// does not know the master, and returns any other error unchanged. go-redis's error wraps
+// that reply, redis.Nil, and would pass for a nil reply to the command itself.
+func ExplainUnknownMaster(err error) error {
+	if errors.Is(err, redis.Nil) && strings.Contains(err.Error(), noMasterAddress) {
+		return errUnknownMaster
+	}
+	return err
 }
 
 // permanentClientErrors are errors of a go-redis client whose configuration makes every
@@ -93,7 +111,7 @@ func ClassOf(err error) Class {
 		containsAny(err, permanentClientErrors):
 		return Refused
 	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted),
-		errors.Is(err, ErrRolledBack), errors.Is(err, ErrSplit):
+		errors.Is(err, ErrRolledBack), errors.Is(err, ErrSplit), errors.Is(err, errUnknownMaster):
 		return NotExecuted
 	case errors.As(err, &dial) && dial.Op == "dial":
 		return NotExecuted
