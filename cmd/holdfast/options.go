@@ -166,7 +166,7 @@ func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error)
 		}
 		return nil, cli.Exit(cli.ExitUnavailable, err)
 	}
-	rdb, err := connection.Dial(s.URL, s.Cluster)
+	rdb, err := s.Dial()
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}

@@ -144,7 +144,7 @@ func (r *runner) holdAll(ctx context.Context, conn *redisConn, client *holdfast.
 			}
 		} else if err := conn.rdb.ZScore(ctx, keys.PermitHolders(key), owner).Err(); err == nil {
 			theirs++
-		} else if !errors.Is(err, redis.Nil) {
+		} else if err != redis.Nil { // a failed dial through Sentinel may wrap it
 			return false, err
 		}
 	}

@@ -76,7 +76,7 @@ func (r *runner) semaphore(ctx context.Context, name string, wait time.Duration)
 	_, err := connection.RunUntilDone(ctx, r.server.label, func() (int64, error) {
 		return rdb.Get(ctx, r.prefix+name).Int64()
 	})
-	missing := errors.Is(err, redis.Nil)
+	missing := err == redis.Nil // a failed dial through Sentinel may wrap it
 	switch {
 	case err != nil && !missing && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return nil, cli.Exit(cli.ExitUnavailable, err)

@@ -29,6 +29,8 @@ type Server struct {
 
 	UsesEnvPassword bool // the password in URL is from $REDISCLI_AUTH
 	NeedsProbe      bool // only the probe revealed a cluster, or how to log in through Sentinel
+
+	addrs []string // if set, they replace the hosts in URL; see probeEach
 }
 
 // Probe connects to the Redis at url and detects whether it is a cluster. If cluster is
@@ -36,22 +38,30 @@ type Server struct {
 func Probe(ctx context.Context, url string, cluster bool) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	return RunUntilDone(ctx, Redact(url), func() (*Server, error) { return logIn(ctx, url, cluster) })
+	if addrs := addressesOf(url); len(addrs) > 1 {
+		return probeEach(ctx, url, cluster, addrs)
+	}
+	return probe(ctx, Server{URL: url, Cluster: cluster})
+}
+
+// probe logs in to target, and returns when ctx is done at the latest.
+func probe(ctx context.Context, target Server) (*Server, error) {
+	return RunUntilDone(ctx, Redact(target.URL), func() (*Server, error) { return logIn(ctx, target) })
 }
 
 // findServer probes the URL. For a Sentinel URL it also tries other ways to log in.
-func findServer(ctx context.Context, url string, cluster bool) (*Server, error) {
-	s, err := probeServer(ctx, url, cluster)
-	if err != nil && isSentinel(url) {
-		return retrySentinelLogin(ctx, url, err)
+func findServer(ctx context.Context, target Server) (*Server, error) {
+	s, err := probeServer(ctx, target)
+	if err != nil && isSentinel(target.URL) {
+		return retrySentinelLogin(ctx, target, err)
 	}
 	return s, err
 }
 
 // probeServer makes one attempt to connect and to detect a cluster.
-func probeServer(ctx context.Context, url string, cluster bool) (*Server, error) {
-	s := &Server{URL: url, Cluster: cluster || isCluster(url), Label: Redact(url)}
-	rdb, err := Dial(s.URL, s.Cluster)
+func probeServer(ctx context.Context, s Server) (*Server, error) {
+	s.Cluster, s.Label = s.Cluster || isCluster(s.URL), Redact(s.URL)
+	rdb, err := s.Dial()
 	if err != nil {
 		return nil, err
 	}
@@ -59,22 +69,22 @@ func probeServer(ctx context.Context, url string, cluster bool) (*Server, error)
 	if activity, ok := ctx.Value(activityKey{}).(*Activity); ok {
 		activity.Watch(rdb)
 	}
-	if s.Cluster {
-		err = rdb.Ping(ctx).Err()
+	if cluster, ok := rdb.(*redis.ClusterClient); ok {
+		err = pingAnyMaster(ctx, cluster)
 	} else {
 		s.Cluster, err = detectCluster(ctx, rdb)
 		s.NeedsProbe = s.Cluster
 	}
 	if err != nil {
-		if isCluster(url) && strings.Contains(err.Error(), "cluster support disabled") {
+		if isCluster(s.URL) && strings.Contains(err.Error(), "cluster support disabled") {
 			err = fmt.Errorf("%w; several hosts must be nodes of one cluster; %s", err, QuorumHint)
 		}
-		return nil, UnreachableError(s.Label, addTLSHint(s.URL, err))
+		return nil, UnreachableError(s.Label, addTLSHint(s.URL, explainUnknownMaster(s.URL, err)))
 	}
 	if s.Cluster {
 		s.Label += " (cluster)"
 	}
-	return s, nil
+	return &s, nil
 }
 
 // detectCluster reports whether the server is a cluster node. If Redis refuses INFO, it
@@ -122,7 +132,8 @@ var errNoReply = errors.New("no reply")
 // when the server is down or loading. A rejected login or certificate does not.
 func IsTemporary(err error) bool {
 	return !authFailure.MatchString(err.Error()) &&
-		(errors.Is(err, errNoReply) || script.ClassOf(err) == script.NotExecuted || script.ConnectionLost(err))
+		(errors.Is(err, errNoReply) || errors.Is(err, errUnknownMaster) ||
+			script.ClassOf(err) == script.NotExecuted || script.ConnectionLost(err))
 }
 
 // RunUntilDone runs task, but returns as soon as ctx is done. The task may ignore ctx, as
@@ -153,7 +164,12 @@ func RunUntilDone[T any](ctx context.Context, label string, task func() (T, erro
 // client is a cluster client if cluster is set or the URL has several hosts and no
 // master_name. Errors do not contain the password.
 func Dial(raw string, cluster bool) (redis.UniversalClient, error) {
-	cluster = cluster || isCluster(raw)
+	return (&Server{URL: raw, Cluster: cluster}).Dial()
+}
+
+// Dial is like the function Dial, but omits the addresses that failed the probe.
+func (s *Server) Dial() (redis.UniversalClient, error) {
+	raw, cluster := s.URL, s.Cluster || isCluster(s.URL)
 	parsed, err := parseURL(raw)
 	if err != nil {
 		return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
@@ -167,6 +183,9 @@ func Dial(raw string, cluster bool) (redis.UniversalClient, error) {
 			return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
 		}
 		options.DialTimeout, options.DialerRetries = dialTimeoutOrDefault(options.DialTimeout), 1
+		if s.addrs != nil {
+			options.Addrs = s.addrs
+		}
 		return redis.NewClusterClient(options), nil
 	}
 	if isSentinel(parsed) {
@@ -179,6 +198,9 @@ func Dial(raw string, cluster bool) (redis.UniversalClient, error) {
 				Redact(raw))
 		}
 		options.DialTimeout = dialTimeoutOrDefault(options.DialTimeout)
+		if s.addrs != nil {
+			options.SentinelAddrs = s.addrs
+		}
 		return redis.NewFailoverClient(options), nil
 	}
 	options, err := redis.ParseURL(parsed)

@@ -21,7 +21,8 @@ var authFailure = regexp.MustCompile(`\b(NOAUTH|WRONGPASS|NOPERM)\b`)
 // without it. It is therefore sent only after the server has asked for a password. If the
 // URL names a user, it is tried first instead: without a password, go-redis would
 // silently act as the default user.
-func logIn(ctx context.Context, raw string, cluster bool) (*Server, error) {
+func logIn(ctx context.Context, target Server) (*Server, error) {
+	raw := target.URL
 	completed := WithEnvPassword(raw)
 	attempts := []string{raw}
 	if completed != raw {
@@ -32,7 +33,8 @@ func logIn(ctx context.Context, raw string, cluster bool) (*Server, error) {
 	}
 	var failure error
 	for _, attempt := range attempts {
-		s, err := findServer(ctx, attempt, cluster)
+		target.URL = attempt
+		s, err := findServer(ctx, target)
 		switch {
 		case err == nil:
 			s.UsesEnvPassword = attempt != raw

@@ -2,15 +2,32 @@ package connection
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
+
+	"github.com/redis/go-redis/v9"
 )
+
+// errUnknownMaster is temporary, because the sentinels may still be starting.
+var errUnknownMaster = errors.New("no reachable sentinel knows the master")
+
+// explainUnknownMaster replaces the error of a probe if it is a nil reply, which only a
+// sentinel sends. go-redis calls such a sentinel unreachable.
+func explainUnknownMaster(raw string, err error) error {
+	if !isSentinel(raw) || !errors.Is(err, redis.Nil) {
+		return err
+	}
+	parsed, _ := parseURL(raw) // Dial has checked it
+	u, _ := url.Parse(parsed)
+	return fmt.Errorf("%w %q; check master_name in the URL", errUnknownMaster, u.Query().Get("master_name"))
+}
 
 // retrySentinelLogin handles a failed connection to a Sentinel URL. go-redis sends the
 // URL's user and password only to the sentinels. If authentication fails that way, they
 // are tried on the master too, and then on the master alone.
-func retrySentinelLogin(ctx context.Context, raw string, failure error) (*Server, error) {
-	parsed, err := parseURL(raw)
+func retrySentinelLogin(ctx context.Context, target Server, failure error) (*Server, error) {
+	parsed, err := parseURL(target.URL)
 	if err != nil || !authFailure.MatchString(failure.Error()) {
 		return nil, failure
 	}
@@ -23,7 +40,7 @@ func retrySentinelLogin(ctx context.Context, raw string, failure error) (*Server
 		}
 		u.RawQuery = query.Encode()
 		for _, u.User = range []*url.Userinfo{u.User, nil} {
-			s, err := probeServer(ctx, u.String(), false)
+			s, err := probeServer(ctx, Server{URL: u.String(), addrs: target.addrs})
 			if err == nil {
 				s.NeedsProbe = true
 				return s, nil

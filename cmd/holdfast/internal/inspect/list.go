@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -218,7 +217,8 @@ func pipeline[C redis.Cmder](ctx context.Context, node redis.UniversalClient, ke
 		return nil
 	})
 	for _, reply := range replies {
-		if err := reply.Err(); err != nil && !errors.Is(err, redis.Nil) && !redis.HasErrorPrefix(err, "WRONGTYPE") {
+		// A failed dial through Sentinel may wrap redis.Nil.
+		if err := reply.Err(); err != nil && err != redis.Nil && !redis.HasErrorPrefix(err, "WRONGTYPE") {
 			return replies, err
 		}
 	}
