@@ -65,8 +65,8 @@ var (
 	// which the message describes. It never matches ErrNotAcquired.
 	ErrDeadlock = locking.ErrDeadlock
 
-	// ErrInvalidName means that the name is empty or longer than 512 bytes. On a Redis
-	// Cluster, it also means that the name's braces would put the lock's keys in
+	// ErrInvalidName means that the name is empty or longer than 4,096 bytes. On a
+	// Redis Cluster, it also means that the name's braces would put the lock's keys in
 	// different slots, as in "a}b", "a{b" or "a{}b".
 	ErrInvalidName = locking.ErrInvalidName
 

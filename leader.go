@@ -80,7 +80,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 			return err
 		}
 		if err != nil && (hold != nil || ctx.Err() == nil) {
-			logger.Warn("holdfast: leader election or leader function failed", "lock", abridge.Name(lock.Name()), "error", err)
+			logger.Warn("holdfast: leader election or leader function failed", "lock", lock.Name(), "error", err)
 		}
 		pause := time.NewTimer(reelectionDelay)
 		select {

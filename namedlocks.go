@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
 
@@ -56,7 +57,7 @@ func (n *NamedLocks) TryLock(ctx context.Context, name string) (bool, error) {
 
 func (n *NamedLocks) acquire(ctx context.Context, name string, opts ...AcquireOption) (bool, error) {
 	if n == nil {
-		return false, fmt.Errorf("acquire %q: holdfast: NamedLocks is nil", name)
+		return false, fmt.Errorf("acquire %q: holdfast: NamedLocks is nil", abridge.Name(name))
 	}
 	hold, err := n.client.RLock(name, n.opts...).Lock(ctx, opts...)
 	if err != nil {

@@ -22,7 +22,8 @@ var layers = map[string]int{}
 
 func init() {
 	for layer, packages := range [][]string{
-		{"internal/linked", "internal/abridge", "internal/relay"},
+		{"internal/linked", "internal/abridge", "internal/leasetype"},
+		{"internal/relay"},
 		{"locking", "internal/script", "internal/keys", "internal/waitline", "internal/callsite", "internal/waitgraph", "tracing"},
 		{"pubsub", "watchdog", "internal/advisory", "internal/lockvalue"},
 		{"internal/backend"},  // state shared by the locks of one client

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -79,7 +80,7 @@ func (l *Latch) Name() string { return l.orInvalid().object.Name }
 // After ErrUnavailable, the count may have been set. Check [Latch.Count].
 func (l *Latch) TrySetCount(ctx context.Context, n int) (bool, error) {
 	if n < 1 || n > math.MaxInt32 {
-		return false, fmt.Errorf("set %q: holdfast: count must be between 1 and %d, got %d", l.Name(), math.MaxInt32, n)
+		return false, fmt.Errorf("set %q: holdfast: count must be between 1 and %d, got %d", abridge.Name(l.Name()), math.MaxInt32, n)
 	}
 	v, err := l.exec(ctx, "set", set, false, n)
 	return err == nil && v == 1, err
@@ -108,7 +109,7 @@ func (l *Latch) CountDown(ctx context.Context) error {
 
 // CountDownOnce is an idempotent [Latch.CountDown] for work that may run more than once.
 // While the count is above zero, each work name counts once, however many calls or
-// processes report it. work is chosen by the caller and must be 1 to 512 bytes long.
+// processes report it. work is chosen by the caller and must be 1 to 4,096 bytes long.
 // Redis forgets the names 30 days after the last call, or when the latch expires.
 //
 // Timeouts and errors are those of CountDown, but it is safe to call again after an
@@ -120,7 +121,7 @@ func (l *Latch) CountDown(ctx context.Context) error {
 func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 	if len(work) < 1 || len(work) > keys.MaxName {
 		return fmt.Errorf("count down %q: holdfast: work name must be 1 to %d bytes long, got %d",
-			l.Name(), keys.MaxName, len(work))
+			abridge.Name(l.Name()), keys.MaxName, len(work))
 	}
 	_, err := l.exec(withoutCancel(ctx), "count down", countDown, true, strings.Clone(work))
 	return err

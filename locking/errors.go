@@ -59,8 +59,8 @@ type LockError struct {
 	Detail string
 }
 
-// Error returns the operation, the quoted name, the cause and any detail. It shortens the
-// name of a multi lock that exceeds 1,024 bytes. A query, whose Op is "look at", is
+// Error returns the operation, the quoted name, the cause and any detail. It shortens a
+// name that exceeds 1,024 bytes. A query, whose Op is "look at", is
 // printed as "inspect".
 func (e *LockError) Error() string {
 	op := e.Op

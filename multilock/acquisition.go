@@ -53,7 +53,7 @@ func (l *Multi) acquire(ctx context.Context, site callsite.Site, opts []locking.
 	}
 	a := l.newAcquisition(ctx, call)
 	defer a.finish() // even if a tracer panics
-	span, end := l.group.Trace(ctx)
+	span, end := l.group.Trace(ctx, call)
 	a.trace(span)
 	var watch *engine.Watch
 	watch, a.Wait = engine.WatchClaims(a.Wait, call.Claims[:len(a.singles)])

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/locking"
@@ -98,7 +99,7 @@ func checkKeyConflict(parts []group.Part, partsByKey map[any][]int, part group.P
 		return nil
 	}
 	return fmt.Errorf("holdfast: a multi lock contains %q twice, as %s and as %s: both use the same key and would deadlock",
-		name, kindOf(parts[first]), kindOf(part))
+		abridge.Name(name), kindOf(parts[first]), kindOf(part))
 }
 
 func kindOf(part group.Part) string {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/locking"
@@ -35,7 +36,7 @@ func checkMembers(locks []locking.Lock) ([]*engine.Lock, error) {
 		for j, other := range members[:i] {
 			if m.Same(other) {
 				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock are the same lock, %q; each member needs a separate server",
-					j+1, i+1, m.Name())
+					j+1, i+1, abridge.Name(m.Name()))
 			}
 		}
 		members[i] = m
@@ -45,18 +46,18 @@ func checkMembers(locks []locking.Lock) ([]*engine.Lock, error) {
 		case "rlock":
 		case "fair":
 			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fair lock, which is not supported: each server would order its queue differently",
-				i+1, m.Name())
+				i+1, abridge.Name(m.Name()))
 		case "fenced":
 			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fenced lock, which is not supported: fencing tokens from different servers are not comparable",
-				i+1, m.Name())
+				i+1, abridge.Name(m.Name()))
 		default:
 			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a %s lock, which is not supported: members must be plain locks (RLock)",
-				i+1, m.Name(), m.Kind())
+				i+1, abridge.Name(m.Name()), m.Kind())
 		}
 		for j, other := range members[:i] {
 			if m.SameClient(other) {
 				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock, %q and %q, use the same client; each member needs a separate server and client",
-					j+1, i+1, other.Name(), m.Name())
+					j+1, i+1, abridge.Name(other.Name()), abridge.Name(m.Name()))
 			}
 		}
 	}

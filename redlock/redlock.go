@@ -100,7 +100,7 @@ func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.A
 	}
 	a := quorum.NewAcquisition(ctx, l.group, call, call.Claims)
 	defer a.Unref()
-	span, end := l.group.Trace(ctx)
+	span, end := l.group.Trace(ctx, call)
 	a.Span = span
 	for _, c := range call.Claims {
 		c.Trace(span)

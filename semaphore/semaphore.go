@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -266,13 +267,13 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 		bytes, ok := decodeIDs(list)
 		if !ok {
 			return fmt.Errorf("release permits of %q: holdfast: invalid permit ID %.80q: must be 32 hexadecimal digits",
-				p.name, list)
+				abridge.Name(p.name), list)
 		}
 		all.WriteString(bytes)
 	}
 	n := all.Len() / idLength
 	if n == 0 {
-		return fmt.Errorf("release permits of %q: holdfast: no permit ID was given", p.name)
+		return fmt.Errorf("release permits of %q: holdfast: no permit ID was given", abridge.Name(p.name))
 	}
 	if err := p.checkCount("release permits of", n, maxIDs); err != nil {
 		return err
@@ -363,7 +364,7 @@ func (p *pool) lock(n int, wantsSize bool) *engine.Lock {
 func (p *pool) checkCount(opName string, n, limit int) error {
 	if n < 1 || n > limit {
 		return fmt.Errorf("%s %q: holdfast: the number of permits must be between 1 and %d, got %d",
-			opName, p.name, limit, n)
+			opName, abridge.Name(p.name), limit, n)
 	}
 	return nil
 }
@@ -397,7 +398,7 @@ func (p *pool) do(ctx context.Context, n int, fn func(context.Context) error, op
 func (p *pool) add(ctx context.Context, n int) error {
 	if n < -math.MaxInt32 || n > math.MaxInt32 {
 		return fmt.Errorf("add permits to %q: holdfast: at most %d permits can be added or removed, got %d",
-			p.name, math.MaxInt32, n)
+			abridge.Name(p.name), math.MaxInt32, n)
 	}
 	_, err := p.set(ctx, "add permits to", n, p.sizeAfterExpiry(), addToExisting)
 	return err

@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-go/holdfast/internal/abridge"
+	"github.com/holdfast-go/holdfast/internal/leasetype"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -52,7 +53,7 @@ func (t *Tracer) AcquireGroup(ctx context.Context, kind, name string, members fu
 	if t == nil {
 		return Acquire{}
 	}
-	name = abridge.Name(name)
+	name = abridge.Name(name) // now, because the limit on names keeps a copy
 	return t.acquire(ctx, kind, name, t.groupMetricLabel(kind, name, members))
 }
 
@@ -206,16 +207,22 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 		}
 		s.span.SetAttributes(
 			AttrOutcome.String(string(outcome)), AttrAttempts.Int(s.attempts), AttrReentrant.Bool(reentrant),
-			AttrWait.Int64(elapsed.Milliseconds()), AttrLease.Int64(lease.Milliseconds()),
+			AttrWait.Int64(elapsed.Milliseconds()), AttrLease.Int64(lease.Milliseconds()), s.leaseType(),
 		)
 		if owner != "" {
 			s.span.SetAttributes(AttrOwner.String(owner))
+		} else if member := memberName(err); member != "" {
+			s.span.SetAttributes(attrMember.String(exportable(member)))
 		}
 	}
 	if isError {
 		recordError(s.span, err)
 	}
 	s.span.End()
+}
+
+func (s *acquireSpan) leaseType() attribute.KeyValue {
+	return attrLeaseType.String(leasetype.Of(s.parent))
 }
 
 // recordRecoveryWait records how much of elapsed fell within a recovery delay, if any.

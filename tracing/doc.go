@@ -30,9 +30,10 @@
 // the last queue that it joined. After a hand-over event, the lock.hold spans of the two
 // callers may overlap briefly.
 //
-// A multi lock's name is shortened in spans, metrics, logs and error messages if it exceeds
-// 1,024 bytes, as in "multi(a, b, ... #5d41402abc4b2a76)". An error message stops listing
-// failed members after 4,096 bytes. Name, LockError.Name, errors.Is and errors.As still cover
+// A name that exceeds 1,024 bytes is shortened in spans, metrics, logs and error messages, and
+// gets a hash, as in "lock:https://.../a.png #7d793037a0760186" or
+// "multi(a, b, ... #5d41402abc4b2a76)". An error message stops listing failed members after
+// 4,096 bytes. Name and LockError.Name are never shortened, and errors.Is and errors.As cover
 // every member.
 //
 // OpenTelemetry exports a span only when it ends, so a hold that never ends has no span.
@@ -53,7 +54,7 @@
 //
 // Lock names are attributes, never part of a span or metric name. Each name creates its
 // own series in every per-lock metric. Unless WithMetricNames groups them, names after a
-// Tracer's first 1,000 are therefore recorded as [OverflowName]. Spans keep the full name,
+// Tracer's first 1,000 are therefore recorded as [OverflowName]. Spans keep the name,
 // because their cost does not depend on cardinality.
 //
 // holdfast.renewals counts each member of a multi or quorum lock separately.

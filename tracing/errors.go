@@ -52,3 +52,12 @@ func replyCode(err error) string {
 	}
 	return code
 }
+
+// memberName returns the first member of a multi or quorum lock that err names, or "".
+func memberName(err error) string {
+	var member interface{ MemberName() string }
+	if !errors.As(err, &member) {
+		return ""
+	}
+	return member.MemberName()
+}

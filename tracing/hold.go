@@ -64,8 +64,11 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 		// Initialize the series. Prometheus sees no increase in one that starts at 1.
 		m.lost.Add(context.Background(), 0, lock...)
 	}
-	if s.permits > 0 && s.span.IsRecording() {
-		s.span.SetAttributes(AttrPermits.Int(s.permits))
+	if a != nil && a.s != nil && s.span.IsRecording() {
+		s.span.SetAttributes(a.s.leaseType())
+		if s.permits > 0 {
+			s.span.SetAttributes(AttrPermits.Int(s.permits))
+		}
 	}
 	return Hold{s}
 }

@@ -59,6 +59,13 @@ const (
 	// AttrElection is true for a leader election, and otherwise omitted.
 	AttrElection = attribute.Key("lock.election")
 
+	// attrLeaseType is "fixed" or "renewed", as the call requested.
+	attrLeaseType = attribute.Key("lock.lease_type")
+
+	// attrMember is the member that was busy or failed, if a multi or quorum lock was not
+	// acquired.
+	attrMember = attribute.Key("lock.member")
+
 	// AttrErrorType is OpenTelemetry's standard attribute for the class of an error.
 	AttrErrorType = attribute.Key("error.type")
 )

@@ -6,7 +6,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -23,7 +22,7 @@ func (t *Tracer) Release(ctx context.Context, kind, name, owner string) Release 
 	if t == nil || t.spans == nil {
 		return Release{tracer: t}
 	}
-	return Release{t, t.start(ctx, SpanRelease, kind, abridge.Name(name), owner, trace.SpanContext{})}
+	return Release{t, t.start(ctx, SpanRelease, kind, name, owner, trace.SpanContext{})}
 }
 
 // Permits records the number of permits released.

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/relay"
 )
 
@@ -123,11 +124,12 @@ func (t *Tracer) QuorumFailures(server string, n int64) {
 // Subscriptions adds delta, which may be negative, to the number of subscribed channels.
 func (t *Tracer) Subscriptions(delta int) { t.addLater(MetricSubscriptions, attrKey{}, int64(delta)) }
 
-// attrName returns the lock.name attribute. A name may contain any bytes, so invalid
-// UTF-8 is replaced. Exporters would otherwise reject the whole batch that contains it.
-func attrName(name string) attribute.KeyValue {
-	return AttrName.String(strings.ToValidUTF8(name, "\uFFFD"))
-}
+// attrName returns the lock.name attribute.
+func attrName(name string) attribute.KeyValue { return AttrName.String(exportable(name)) }
+
+// exportable shortens a long name. A name may contain any bytes, so it also replaces invalid
+// UTF-8. Exporters would otherwise reject the whole batch that contains it.
+func exportable(name string) string { return strings.ToValidUTF8(abridge.Name(name), "\uFFFD") }
 
 // start starts a span, or returns a no-op span if spans are disabled. It builds the
 // attributes itself, so that callers pay nothing for them in that case. The span links to

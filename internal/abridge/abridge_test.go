@@ -7,18 +7,33 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
-func TestOnlyTheLongNameOfAMultiLockIsShortened(t *testing.T) {
+func TestOnlyALongNameIsShortened(t *testing.T) {
 	t.Parallel()
 	multi := func(size int) string { return "multi(a, " + strings.Repeat("b", size-10) + ")" }
-	for _, name := range []string{"", "multi(a, b)", multi(maxName), strings.Repeat("a", 2*maxName)} {
+	for _, name := range []string{"", "multi(a, b)", multi(maxName), strings.Repeat("a", maxName)} {
 		if got := Name(name); got != name {
 			t.Errorf("got %q, want %q", got, name)
 		}
 	}
 	if got, want := Name(multi(maxName+1)), "multi(a, ... #"; !strings.HasPrefix(got, want) {
 		t.Errorf("got %q, want the prefix %q", got, want)
+	}
+}
+
+func TestAShortenedNameKeepsBothEndsAndWholeCharacters(t *testing.T) {
+	t.Parallel()
+	for padding := range utf8.UTFMax {
+		middle := strings.Repeat("x", padding) + strings.Repeat("🔒", 1000) + strings.Repeat("x", padding)
+		if got := Name("lock:" + middle + ".png"); !utf8.ValidString(got) || len(got) > 300 ||
+			!strings.HasPrefix(got, "lock:") || !strings.Contains(got, ".png #") {
+			t.Errorf("got %q, want valid UTF-8 of at most 300 bytes with both ends", got)
+		}
+		if got := Name("red(" + middle + ")"); !utf8.ValidString(got) || Name(got) != got {
+			t.Errorf("got %q, want valid UTF-8 that is not shortened again", got)
+		}
 	}
 }
 

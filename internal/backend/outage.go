@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -44,7 +43,6 @@ func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
 	if !due {
 		return
 	}
-	lock = abridge.Name(lock)
 	args := []any{"lock", lock, "error", err}
 	if skipped > 0 {
 		args = append(args, "skipped", skipped)

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -43,7 +42,7 @@ func (b *Backend) RecordQuorumFailure(v QuorumVote, err error) {
 	v.Tracer.QuorumFailures(v.Server, 1)
 	if skipped, due := b.quorum.admit(v.Sent); due {
 		b.Warn("quorum server is failing",
-			"server", v.Server, "lock", abridge.Name(v.Lock), "error", err, "skipped", skipped)
+			"server", v.Server, "lock", v.Lock, "error", err, "skipped", skipped)
 		b.quorum.warned.Store(true) // only now, so that the recovery cannot be logged first
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -41,8 +42,27 @@ func (s *Server) MemberError(lock string, err error) error {
 	return fmt.Errorf("%s: %w", s.Member(lock), err)
 }
 
+// WithMember returns an error with err's message from which package tracing can read the name
+// of the member that it concerns, or nil if err is nil. The cause of a hold's end must not have
+// one, because it becomes part of the errors of other locks' calls.
+func WithMember(lock string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return memberError{err, lock}
+}
+
+type memberError struct {
+	error
+	lock string
+}
+
+func (e memberError) Unwrap() error      { return e.error }
+func (e memberError) MemberName() string { return e.lock }
+
 // Member returns the text with which errors identify a lock on this server.
 func (s *Server) Member(lock string) string {
+	lock = abridge.Name(lock)
 	if s.Name == "" || s.viaSentinel { // no address
 		return fmt.Sprintf("member %q", lock)
 	}

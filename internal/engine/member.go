@@ -78,7 +78,7 @@ func (l *Lock) OnClose(f func()) (stop func() bool) {
 // MemberError wraps err with the lock's name and server. The server is included because
 // the members of a quorum lock may all have the same name. It returns nil if err is nil.
 func (l *Lock) MemberError(err error) error {
-	return l.engine.Backend.Server.MemberError(l.Name(), err)
+	return backend.WithMember(l.Name(), l.engine.Backend.Server.MemberError(l.Name(), err))
 }
 
 // Compare orders locks by server name, cluster slot and key. The order is the same in all

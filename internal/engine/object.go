@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -48,7 +49,7 @@ func (e *Engine) checkName(name, key string) error {
 		return fmt.Errorf("%w: it is %d bytes long, the maximum is %d", locking.ErrInvalidName, len(key), keys.MaxName)
 	case e.Backend.Topology.IsClusterClient() && !keys.InOneSlot(key):
 		return fmt.Errorf("%w: its braces do not form a hash tag, so on a cluster the key %q and its channel %q are in different slots",
-			locking.ErrInvalidName, key, keys.Channel(key))
+			locking.ErrInvalidName, abridge.Name(key), abridge.Name(keys.Channel(key)))
 	}
 	return nil
 }

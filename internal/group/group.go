@@ -8,10 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/leasetype"
 	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -87,7 +89,7 @@ func (g *Group) MemberError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("member %q: %w", g.Title, err)
+	return fmt.Errorf("member %q: %w", abridge.Name(g.Title), err)
 }
 
 // A Call is the state of one Lock call in progress. It has an [engine.Claim] for each
@@ -178,8 +180,8 @@ func waitContext(
 
 // Trace starts the span of an acquisition. The returned function ends that span and, if h
 // is not nil, starts the hold's span.
-func (g *Group) Trace(ctx context.Context) (tracing.Acquire, func(h *Hold, lease time.Duration, err error)) {
-	span := g.Tracer.AcquireGroup(ctx, g.Kind, g.Title, g.names)
+func (g *Group) Trace(ctx context.Context, call Call) (tracing.Acquire, func(h *Hold, lease time.Duration, err error)) {
+	span := g.Tracer.AcquireGroup(leasetype.With(ctx, call.Options.Lease), g.Kind, g.Title, g.names)
 	return span, func(h *Hold, lease time.Duration, err error) {
 		if h == nil {
 			span.End(engine.Outcome(ctx, err), "", false, lease, err)

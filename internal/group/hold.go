@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
@@ -382,7 +381,7 @@ func (h *Hold) firstBackend() *backend.Backend {
 
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
 func (h *Hold) LogUnconfirmedRelease(err error) {
-	h.firstBackend().LogReleaseFailure(abridge.Name(h.Name()), err)
+	h.firstBackend().LogReleaseFailure(h.Name(), err)
 }
 
 func (h *Hold) unlock(ctx context.Context) error {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
@@ -35,7 +36,7 @@ func Single(l locking.Lock) (*engine.Lock, error) {
 	single := Unwrap(l)
 	if single != nil {
 		if err := single.ConfigError(); err != nil {
-			return nil, fmt.Errorf(", %q: %w", l.Name(), err)
+			return nil, fmt.Errorf(", %q: %w", abridge.Name(l.Name()), err)
 		}
 		return single, nil
 	}

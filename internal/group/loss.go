@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -37,7 +36,7 @@ func (h *Hold) logLoss(cause error) {
 	h.lossLogged = h.returned
 	h.mu.Unlock()
 	if due {
-		h.life.Loss.Log(h.firstBackend(), abridge.Name(h.Name()), h.owner, h.site.String(), slog.Any("error", cause))
+		h.life.Loss.Log(h.firstBackend(), h.Name(), h.owner, h.site.String(), slog.Any("error", cause))
 	}
 }
 
@@ -50,6 +49,6 @@ func (h *Hold) logMemberLoss(m holding.MemberHold, cause error, remaining int) {
 		return
 	}
 	b := engine.EngineOf(locks[i]).Backend
-	b.LogMemberLost("lock", abridge.Name(h.Name()), "server", b.Server.Label(i),
+	b.LogMemberLost("lock", h.Name(), "server", b.Server.Label(i),
 		"remaining", remaining, "required", h.required, "reason", string(loss.Reason), "detail", loss.Detail)
 }

@@ -10,7 +10,7 @@ const Slots = 16384
 
 // MaxName is the maximum length of a lock name in bytes, after the name mapper has been
 // applied.
-const MaxName = 512
+const MaxName = 4096
 
 // Channel returns the pub/sub channel on which releases of the lock are published.
 func Channel(name string) string { return auxiliary("redisson_lock__channel", name) }

@@ -153,9 +153,15 @@ func sameEntry(a, b Entry) bool {
 
 func (r *clientInfo) ttl() int64 { return 3 * r.interval.Milliseconds() }
 
+// marshalEntries encodes entries. It omits the last ones if readers would ignore the whole list.
 func marshalEntries(entries []Entry) string {
-	text, _ := json.Marshal(entries) // cannot fail for these field types
-	return string(text)
+	for {
+		text, _ := json.Marshal(entries) // cannot fail for these field types
+		if len(text) <= maxListSize {
+			return string(text)
+		}
+		entries = entries[:len(entries)/2]
+	}
 }
 
 // The scripts that write and delete the client key.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,12 +38,21 @@ func TestMalformedAndOversizedFieldsAreIgnored(t *testing.T) {
 	}
 }
 
-// ParseReport drops a call that needs a key of 513 bytes, and keeps the report's other
+// ParseReport drops a call that needs a key of 4,097 bytes, and keeps the report's other
 // call.
 func TestACallWithAnOversizedKeyIsIgnored(t *testing.T) {
-	calls := fmt.Sprintf(`[{"id":1,"needs":[{"lock":%q}]},{"id":2,"needs":[{"lock":"a"}]}]`, strings.Repeat("x", 513))
+	calls := fmt.Sprintf(`[{"id":1,"needs":[{"lock":%q}]},{"id":2,"needs":[{"lock":"a"}]}]`, strings.Repeat("x", 4097))
 	if got := ParseReport("c", map[string]string{"calls": calls}, 0).Calls; len(got) != 1 || got[0].ID != 2 {
 		t.Errorf("got %v, want only call 2", got)
+	}
+}
+
+// JSON needs six bytes for each "&".
+func TestAListOfLongKeysKeepsItsFirstEntries(t *testing.T) {
+	entries := slices.Repeat([]Entry{{Lock: strings.Repeat("&", 4096)}}, maxEntries)
+	entries[0].Owner = "c:1"
+	if got := ParseReport("c", map[string]string{"holds": marshalEntries(entries)}, 0).Holds; len(got) < 50 || got[0].Owner != "c:1" {
+		t.Errorf("got %d entries, want at least the first 50", len(got))
 	}
 }
 

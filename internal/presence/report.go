@@ -20,7 +20,7 @@ const KeyPrefix = "holdfast_client:"
 // The limits of a client key, in bytes and entries. A reader ignores whatever exceeds them.
 const (
 	maxTextSize  = 1 << 10   // a field that is not a list, or an entry's site
-	maxListSize  = 2 << 20   // fits maxEntries keys that consist of escaped bytes
+	maxListSize  = 2 << 20   // a list of very long keys omits its last entries
 	maxCallsSize = 256 << 10 // smaller, because it is written and read every second
 	maxEntries   = 250       // in each list
 	maxNeeds     = 1000      // members of a multi lock in one call

@@ -292,5 +292,5 @@ func (a *Acquisition) NameBusyMembers(err error) error {
 	if len(names) == 0 {
 		return err
 	}
-	return fmt.Errorf("%s: %w", strings.Join(names, ", "), err)
+	return backend.WithMember(a.busyClaims[0].Lock.Name(), fmt.Errorf("%s: %w", strings.Join(names, ", "), err))
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/abridge"
 )
 
 // Logger returns a logger that passes its records to target through r.Logs. If target is nil,
@@ -46,10 +48,22 @@ func (h queuedHandler) Handle(ctx context.Context, record slog.Record) error {
 	h.queue.Add(func() {
 		defer func() { _ = recover() }() // the application could not recover on this goroutine
 		if handler.Enabled(ctx, record.Level) {
-			_ = handler.Handle(ctx, record)
+			_ = handler.Handle(ctx, withShortName(record))
 		}
 	})
 	return nil
+}
+
+// withShortName returns a copy of record whose attribute "lock" has a readable length.
+func withShortName(record slog.Record) slog.Record {
+	short := slog.NewRecord(record.Time, record.Level, record.Message, record.PC)
+	for attr := range record.Attrs {
+		if attr.Key == "lock" {
+			attr = slog.String(attr.Key, abridge.Name(attr.Value.String()))
+		}
+		short.AddAttrs(attr)
+	}
+	return short
 }
 
 func (h queuedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {

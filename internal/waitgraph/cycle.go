@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/abridge"
 )
 
 // A Cycle is a deadlock. Each step waits for the lock that the next one holds, and the
@@ -36,7 +38,8 @@ func (n *node) step(holds Key, owner string, needs Need) Step {
 func (c Cycle) String() string {
 	steps := make([]string, len(c))
 	for i, s := range c {
-		steps[i] = fmt.Sprintf("%s holds %q and waits for %q", escape(s.Process), s.Holds, s.Needs.Key)
+		steps[i] = fmt.Sprintf("%s holds %q and waits for %q",
+			escape(s.Process), abridge.Name(string(s.Holds)), abridge.Name(string(s.Needs.Key)))
 		if s.Site != "" {
 			steps[i] += " at " + escape(s.Site)
 		}

@@ -56,11 +56,13 @@ mutate "group trace: every member's request is traced" TestAMultiLockTracesTheRe
 mutate "group trace: every resent release is traced" TestAMultiLockTracesTheRequestsOfTenMembers \
 	internal/holding/unlock_all.go "a.nextRequest(a.workerContext())" "a.workerContext()"
 
-# The size of a large multi lock's names and errors.
-mutate "large multi: spans have the full name" TestLargeMultiLocksHaveShortDistinctNamesInTelemetry \
-	tracing/acquire.go "name = abridge.Name(name)" "_ = abridge.Name(name)"
+# The size of long names, and of a large multi lock's names and errors.
+mutate "long name: spans have the full name" TestLongNamesAreShortAndDistinctInTelemetry \
+	tracing/tracing.go "abridge.Name(name)" "abridge.Name(\"\")+name"
+mutate "long name: logs have the full name" TestALongNameHasShortErrorsLogsAndSpans \
+	internal/relay/logger.go "withShortName(record))" "record)"
 mutate "large multi: short names collide" TestLargeMultiLocksHaveShortDistinctNamesInTelemetry \
-	internal/abridge/abridge.go "[]byte(name)" "[]byte(kept)"
+	internal/abridge/abridge.go "[]byte(name)" "[]byte(name[:maxName])"
 mutate "large multi: errors list every member" TestALargeMultiLockHasShortErrorsAndLogs \
 	internal/abridge/abridge.go "text.Len() > maxErrors" "false"
 

@@ -61,7 +61,7 @@ func TestUsageErrorsStateTheirCause(t *testing.T) {
 		{lock(delayed.RLock("orders"), holdfast.WithMinHold(time.Hour)), holdfast.ErrInvalidDuration, "record completed runs in your database"},
 		{lock(client.RLock("")), holdfast.ErrInvalidName, `acquire "": holdfast: invalid name: it is empty`},
 		{lock(unnamed.RLock("orders")), holdfast.ErrInvalidName, "its key is empty"},
-		{lock(client.RLock(strings.Repeat("x", 513))), holdfast.ErrInvalidName, "it is 513 bytes long, the maximum is 512"},
+		{lock(client.RLock(strings.Repeat("x", 4097))), holdfast.ErrInvalidName, "it is 4097 bytes long, the maximum is 4096"},
 		{lock(client.RLock("a{b")), holdfast.ErrInvalidName, "its braces do not form a hash tag"},
 		{lock(closed.RLock("orders")), holdfast.ErrClosed, `acquire "orders": holdfast: client closed`},
 		{inspectErr, holdfast.ErrClosed, `inspect "orders": holdfast: client closed`},

@@ -20,14 +20,14 @@ var unusualNames = []struct {
 	cluster bool // whether the name is also valid on a cluster
 }{
 	{"\n", true}, {"\x00\xff\xfe", true}, {`"; redis.call('FLUSHALL') --`, true}, {"*3\r\n$3\r\nDEL", true},
-	{"KEYS[1]", true}, {"%s%d", true}, {strings.Repeat("n", 512), true}, {"{orders}:1", true}, {" ", true},
+	{"KEYS[1]", true}, {"%s%d", true}, {strings.Repeat("n", 4096), true}, {"{orders}:1", true}, {" ", true},
 	{"a{b}c", true}, {"{a}{b}", true}, {"名前", true},
 	{"{}", false}, {"{}x", false}, {"a{", false}, {"a}b", false}, {"}", false}, {"a{b", false}, {"a{}b{c}", false},
 }
 
 // Names are never interpreted as Lua, RESP or a format string, and a release wakes the
 // waiters of such a name. A cluster rejects names whose braces would put the lock's keys
-// in different slots. Empty names and those over 512 bytes are always rejected.
+// in different slots. Empty names and those over 4,096 bytes are always rejected.
 func TestAnyBytesAreAValidNameUnlessTheySplitAClusterSlot(t *testing.T) {
 	t.Parallel()
 	z := fixture.New(t)
@@ -43,7 +43,7 @@ func TestAnyBytesAreAValidNameUnlessTheySplitAClusterSlot(t *testing.T) {
 	}
 	for _, c := range []*holdfast.Client{z.Client, clusterClient} {
 		wantInvalidName(z, c, "")
-		wantInvalidName(z, c, strings.Repeat("n", 513))
+		wantInvalidName(z, c, strings.Repeat("n", 4097))
 	}
 	if n := z.Server.Do(z.Ctx(), "DBSIZE").Val(); n != int64(0) {
 		z.Errorf("got %v remaining keys, want 0", n)

@@ -206,7 +206,7 @@ func (f *fixture) unusualNames() []string {
 	return append(odd,
 		"plain"+tag, "{tag}:"+tag, "pre{tag}post"+tag, "a{b}{c}"+tag, "{b}}"+tag, "with:colons:"+tag, "with spaces "+tag,
 		" "+tag+" ", "naïve ☃ 日本語 "+tag, "emoji 🔒"+tag, `"quotes" 'and' \back\`+tag, "100% %s $1 *?["+tag, "tab\tnewline\n"+tag,
-		strings.Repeat("x", 500-len(tag))+tag, strings.Repeat("é", 250-len(tag))+tag, "true"+tag, "null"+tag,
+		strings.Repeat("x", 4096-len(tag))+tag, strings.Repeat("é", 2048-len(tag))+tag, "true"+tag, "null"+tag,
 	)
 }
 

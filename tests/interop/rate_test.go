@@ -78,7 +78,7 @@ func rateCreatedByJava(f *rateFixture) {
 // Both sides derive the same keys, also from names with braces and through a name mapper.
 func rateNames(f *rateFixture) {
 	base := f.name
-	for i, format := range []string{"%s", "{%s}:tagged", "tagged:{%s}", "%s with spaces, é and 锁"} {
+	for i, format := range []string{"%s", "{%s}:tagged", "tagged:{%s}", "%s with spaces, é and 锁", "%s" + strings.Repeat("x", 4000)} {
 		f.name = fmt.Sprintf(format, fmt.Sprint(base, i))
 		f.goTries(f.limiter(5), 2, true)
 		f.javaTries(3, true)

@@ -32,9 +32,12 @@ func TestSemaphoresAndLatchesAreSharedWithRedisson(t *testing.T) {
 			t.Run(d.name+"/"+kind, func(t *testing.T) {
 				t.Parallel()
 				f := &syncFixture{T: t, deployment: d, java: d.client(t, "Java", settings{}).(*remoteClient), name: fmt.Sprintf("%s-%d", strings.Fields(kind)[0], clientNumber.Add(1))}
+				if d.cluster != nil { // one deployment covers the longest name
+					f.name += strings.Repeat("x", 4096-len(f.name))
+				}
 				f.goSide = f.client(settings{})
 				run(f)
-				t.Logf("remaining keys: %v", d.serverOf(f.name).Do(t.Context(), "KEYS", "*"+f.name+"*").Val())
+				t.Logf("remaining keys: %.80q", d.serverOf(f.name).Do(t.Context(), "KEYS", "*"+f.name+"*").Val())
 			})
 		}
 	}

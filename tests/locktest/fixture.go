@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"regexp"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -55,6 +56,12 @@ var lockName = regexp.MustCompile(`lock-\d+`)
 func (f *fixture) name() string {
 	f.Helper()
 	return "lock-" + strconv.FormatInt(names.Add(1), 10)
+}
+
+// longName returns a name that leaves 16 of the permitted 4,096 bytes for a member's suffix.
+func (f *fixture) longName() string {
+	name := f.name()
+	return name + strings.Repeat("x", 4080-len(f.backend.NamePrefix)-len(name))
 }
 
 // needsExclusiveKind skips the scenario if the kind is shared, as a read lock is.

@@ -32,7 +32,7 @@ var rateLimiters = []scenario{
 		clients := []*holdfast.Client{f.clients()[0], f.clients()[0]}
 		names, granted := make([]string, 8), make([]atomic.Int64, 8)
 		for i := range names {
-			names[i] = f.name()
+			names[i] = f.longName()
 		}
 		f.concurrently(callers*len(names), func(i int) error {
 			err := clients[i%2].RateLimiter(names[i/callers], rate, time.Hour).TryAcquire(f.ctx(), 1, 0)
@@ -44,7 +44,7 @@ var rateLimiters = []scenario{
 		})
 		for i, name := range names {
 			if got := granted[i].Load(); got != rate {
-				f.Errorf("%s: got %d grants, want %d", name, got, rate)
+				f.Errorf("%.20s: got %d grants, want %d", name, got, rate)
 			}
 		}
 	}},

@@ -99,7 +99,7 @@ func permits(kind string, open func(c *holdfast.Client, name string) semaphore) 
 			}
 		}},
 		{"a " + kind + " reclaims expired permits and can grow", func(f *fixture) {
-			name := f.name()
+			name := f.longName()
 			mine, theirs := open(f.clients()[0], name), open(f.clients()[0], name)
 			acquire(f, mine, 3, nil, holdfast.WithLease(f.lease()))
 			f.wantErr("AddPermits", theirs.AddPermits(f.ctx(), 1), nil)
@@ -126,7 +126,7 @@ var latches = []scenario{
 		mine, theirs := f.clients()[0], f.clients()[0]
 		names := make([]string, 16)
 		f.concurrently(len(names), func(i int) error {
-			names[i] = f.name()
+			names[i] = f.longName()
 			_, err := mine.CountDownLatch(names[i]).TrySetCount(f.ctx(), 3)
 			return err
 		})

@@ -70,7 +70,7 @@ var validation = []scenario{
 	}},
 	{"calls on an empty or overlong name return ErrInvalidName", func(f *fixture) {
 		clients := f.clients()
-		for _, name := range []string{"", strings.Repeat("x", 513)} {
+		for _, name := range []string{"", strings.Repeat("x", 4097)} {
 			l := f.lockOf(clients, name)
 			_, err := l.Lock(f.ctx())
 			f.wantErr("Lock", err, holdfast.ErrInvalidName)
@@ -84,12 +84,23 @@ var validation = []scenario{
 		}
 	}},
 	{"names with special characters work like any other", func(f *fixture) {
-		for _, suffix := range []string{"\n", "\x00\xff", "'; return redis.call('FLUSHALL') --", " ", "naïve ☃", `"`, "{tag}", strings.Repeat("x", 480-len(f.backend.NamePrefix))} {
+		for _, suffix := range []string{"\n", "\x00\xff", "'; return redis.call('FLUSHALL') --", " ", "naïve ☃", `"`, "{tag}"} {
 			name := f.name() + suffix
 			h := f.mustLock(f.lock(name))
 			f.wantBusy(f.lock(name))
 			f.mustUnlock(h)
 		}
+	}},
+	{"a lock with a name of 4 kB is renewed and passed to a waiter", func(f *fixture) {
+		f.needsPubSub()
+		name := f.longName()
+		h := f.mustLock(f.lock(name, f.withShortLease()))
+		other := f.lock(name)
+		f.outlastLease()
+		f.wantBusy(other)
+		done := f.startWaiting(func() error { return other.Do(f.ctx(), func(context.Context) error { return nil }) })
+		f.mustUnlock(h)
+		f.wantPromptReturn(done)
 	}},
 	{"a name mapper changes the key, not the name", func(f *fixture) {
 		name := f.name()

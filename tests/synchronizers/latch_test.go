@@ -39,7 +39,7 @@ func TestALatchOpensWhenItsCountReachesZero(t *testing.T) {
 				t.Errorf("TrySetCount(%d): got no error, want one", n)
 			}
 		}
-		for _, work := range []string{"", strings.Repeat("x", 513)} {
+		for _, work := range []string{"", strings.Repeat("x", 4097)} {
 			if err := z.mine.CountDownOnce(z.Ctx(), work); err == nil {
 				t.Errorf("CountDownOnce(%.5q): got no error, want one", work)
 			}

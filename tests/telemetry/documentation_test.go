@@ -17,6 +17,7 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -162,7 +163,7 @@ func TestTheManualMatchesTheEmittedMetricsAndAttributes(t *testing.T) {
 	time.Sleep(time.Millisecond) // within the delay
 	election.End(tracing.Acquired, "id:5", false, time.Second, nil)
 	election.Hold("id:5").End(tracing.Unlocked)
-	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Error, "", false, time.Second, locking.ErrLost)
+	c.tracer.Acquire(t.Context(), "multi", "multi(a)").End(tracing.Error, "", false, time.Second, backend.WithMember("a", locking.ErrLost))
 	c.tracer.Release(t.Context(), "rlock", "orders", "id:1").End(locking.ErrLost)
 
 	permits := c.tracer.Acquire(t.Context(), "semaphore", "gpus")

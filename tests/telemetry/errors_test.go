@@ -25,7 +25,7 @@ func TestALostHoldIsRecordedAsAnError(t *testing.T) {
 	c.wantPoints(tracing.MetricLost, map[string]int64{orders: 1})
 	c.wantPoints(tracing.MetricHoldDuration, map[string]int64{"error.type=lost " + orders + " lock.outcome=lost": 1})
 	s := c.span(tracing.SpanHold)
-	c.wantAttributes(s, "error.type=lost "+orders+" lock.outcome=lost lock.owner=id:1")
+	c.wantAttributes(s, "error.type=lost lock.kind=rlock lock.lease_type=renewed lock.name=orders lock.outcome=lost lock.owner=id:1")
 	if s.Status.Code != codes.Error {
 		t.Errorf("got status %v, want Error", s.Status)
 	}
@@ -119,7 +119,7 @@ func TestATimeoutOrCancellationIsNotRecordedAsAnError(t *testing.T) {
 			if s.Status.Code != codes.Unset || len(s.Events) != 0 {
 				t.Errorf("%s: got status %v, events %v, want none", outcome, s.Status, s.Events)
 			}
-			c.wantAttributes(s, "lock.attempts=0 lock.kind=rlock lock.lease_ms=2000 lock.name=orders lock.outcome="+string(outcome)+" lock.reentrant=false lock.wait_ms=0")
+			c.wantAttributes(s, "lock.attempts=0 lock.kind=rlock lock.lease_ms=2000 lock.lease_type=renewed lock.name=orders lock.outcome="+string(outcome)+" lock.reentrant=false lock.wait_ms=0")
 			c.wantPoints(tracing.MetricAcquireDuration, map[string]int64{orders + " lock.outcome=" + string(outcome): 1})
 		})
 	}

@@ -45,8 +45,8 @@ func TestAcquireHoldAndReleaseEmitSpansAndDurations(t *testing.T) {
 		parent.End()
 
 		acquire, hold, release := c.span("lock.acquire"), c.span("lock.hold"), c.span("lock.release")
-		c.wantAttributes(acquire, "lock.attempts=2 lock.kind=rlock lock.lease_ms=30000 lock.name=orders lock.outcome=acquired lock.owner=id:1 lock.reentrant=true lock.wait_ms=1500")
-		c.wantAttributes(hold, "lock.kind=rlock lock.name=orders lock.outcome=unlocked lock.owner=id:1")
+		c.wantAttributes(acquire, "lock.attempts=2 lock.kind=rlock lock.lease_ms=30000 lock.lease_type=renewed lock.name=orders lock.outcome=acquired lock.owner=id:1 lock.reentrant=true lock.wait_ms=1500")
+		c.wantAttributes(hold, "lock.kind=rlock lock.lease_type=renewed lock.name=orders lock.outcome=unlocked lock.owner=id:1")
 		c.wantAttributes(release, "lock.kind=rlock lock.name=orders lock.owner=id:1")
 		var events []string
 		for _, e := range acquire.Events {
@@ -167,7 +167,7 @@ func TestAHoldIsCountedUntilItFirstEnds(t *testing.T) {
 	c.wantPoints(tracing.MetricHeld, map[string]int64{orders: 0})
 	c.wantPoints(tracing.MetricHoldDuration, map[string]int64{orders + " lock.outcome=unlocked": 1})
 	c.wantPoints(tracing.MetricLost, map[string]int64{orders: 0})
-	c.wantAttributes(c.span(tracing.SpanHold), orders+" lock.outcome=unlocked lock.owner=id:1")
+	c.wantAttributes(c.span(tracing.SpanHold), "lock.kind=rlock lock.lease_type=renewed lock.name=orders lock.outcome=unlocked lock.owner=id:1")
 }
 
 // An alert on the increase of a counter needs its value before the first loss. The
