@@ -2,7 +2,9 @@ package holds
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -88,5 +90,34 @@ func TestTheClientsHoldCountOverridesAModifiedCountInRedis(t *testing.T) {
 		z.Exec("HSET", "orders", "another-owner", "x")
 		_, err = z.Lock.TryLock(z.Ctx(), 0, 0)
 		z.WantError("TryLock", err, holdfast.ErrNotAcquired)
+	})
+}
+
+// An owner has one command in flight, so 500 reentries of 4 ms need longer than their wait.
+func TestReentriesThatTimeOutBehindEachOtherSaySo(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		c := z.DistantClient(4 * time.Millisecond)
+		for _, l := range []holdfast.Lock{c.RLock("orders"), c.MultiLock(c.RLock("a"), c.RLock("b"))} {
+			outer := z.MustLock(l)
+			var calls []*fixture.Waiter
+			for range 500 {
+				calls = append(calls, fixture.StartWaiter(outer.Context(z.Ctx()), l, holdfast.WithWait(100*time.Millisecond)))
+			}
+			failed, explained := 0, 0
+			for _, call := range calls {
+				if <-call.Done; call.Err == nil {
+					defer z.MustUnlock(call.Hold)
+					continue
+				}
+				z.WantError("reentry", call.Err, holdfast.ErrUnavailable)
+				if failed++; strings.Contains(call.Err.Error(), "other calls of the same hold") {
+					explained++
+				}
+			}
+			if failed < 400 || explained < failed-2 {
+				z.Errorf("%s: got %d errors, of which %d name the cause, want over 400 and nearly all", l.Name(), failed, explained)
+			}
+			z.MustUnlock(outer)
+		}
 	})
 }
