@@ -72,7 +72,8 @@ type redisConn struct {
 	label  string // the server's address without its password, for messages
 	reader *inspect.Reader
 
-	usesEnvPassword, needsProbe bool // see connection.Server
+	probed    connection.Server // zero for a server of a quorum that has not responded
+	clusterID string            // only with --quorum; see connection.Server.ClusterID
 
 	activity connection.Activity // of rdb; only run records it
 }
@@ -136,7 +137,16 @@ func (o *options) connect(ctx context.Context) (*redisConn, error) {
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
-	return o.connectTo(ctx, url)
+	conn, err := o.connectTo(ctx, url)
+	return conn, adviseOnServerList(err, connection.QuorumHint)
+}
+
+// adviseOnServerList adds advice to err if a URL lists independent servers.
+func adviseOnServerList(err error, advice string) error {
+	if errors.Is(err, connection.ErrNotCluster) {
+		return cli.Exit(cli.ExitUnavailable, fmt.Errorf("%w; %s", err, advice))
+	}
+	return err
 }
 
 // checkURL validates a URL without connecting.
@@ -170,10 +180,7 @@ func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error)
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
-	return &redisConn{
-		options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix),
-		usesEnvPassword: s.UsesEnvPassword, needsProbe: s.NeedsProbe,
-	}, nil
+	return &redisConn{options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix), probed: *s}, nil
 }
 
 // newClient returns a holdfast client that applies --prefix and logs to stderr.

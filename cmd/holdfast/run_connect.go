@@ -40,7 +40,7 @@ func (r *runner) serverURLs() ([]string, error) {
 	}
 	for _, url := range urls {
 		if err := r.checkURL(url); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w (%s must have one URL per line)", err, r.quorum)
 		}
 	}
 	return urls, nil
@@ -141,6 +141,9 @@ func (r *runner) connectAll(ctx context.Context, urls []string) []error {
 	for i, url := range urls {
 		go func() { // ends with ctx
 			r.conns[i], errs[i] = r.connectTo(ctx, url)
+			if errs[i] == nil && r.quorum != "" {
+				r.conns[i].clusterID = r.conns[i].probed.ClusterID(ctx)
+			}
 			done <- i
 		}()
 	}
@@ -152,8 +155,8 @@ func (r *runner) connectAll(ctx context.Context, urls []string) []error {
 		} else {
 			connected++
 			r.server, r.probeTime = cmp.Or(r.server, r.conns[i]), time.Since(began)
-			unusedPassword = unusedPassword && !r.conns[i].usesEnvPassword
-			if r.conns[i].needsProbe { // the others are probably unusable without theirs
+			unusedPassword = unusedPassword && !r.conns[i].probed.UsesEnvPassword
+			if r.conns[i].probed.NeedsProbe { // the others are probably unusable without theirs
 				timeout = connection.Timeout
 			}
 		}
@@ -183,16 +186,16 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 		case errors.Is(ctx.Err(), context.Canceled):
 			return ctx.Err()
 		case r.quorum == "" || cli.IsUsageError(err):
-			return err
+			return adviseOnServerList(err, connection.QuorumHint)
 		case errors.Is(err, context.Canceled): // the others decided the outcome
 		case connection.IsTemporary(err):
 			down, outage = down+1, err
 		default:
-			refusing, refusal = refusing+1, err
+			refusing, refusal = refusing+1, adviseOnServerList(err, "write each independent server on its own line of "+r.quorum)
 		}
 	}
 	// A server that is down cannot ask for a password. It probably needs what the others do.
-	needsPassword := slices.ContainsFunc(r.conns, func(conn *redisConn) bool { return conn.usesEnvPassword })
+	needsPassword := slices.ContainsFunc(r.conns, func(conn *redisConn) bool { return conn.probed.UsesEnvPassword })
 	for i, conn := range r.conns {
 		if url := urls[i]; conn.rdb == nil {
 			if needsPassword {
@@ -209,7 +212,10 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 		r.clients = append(r.clients, client)
 	}
 	if !r.preventsQuorum(down + refusing) {
-		return nil
+		if errors.Is(refusal, connection.ErrNotCluster) {
+			r.warn("%v", refusal)
+		}
+		return r.checkIndependence(urls)
 	}
 	cause := outage
 	if r.preventsQuorum(refusing) { // waiting would not help
@@ -217,6 +223,34 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 	}
 	return cli.Exit(cli.ExitUnavailable,
 		fmt.Errorf("no quorum: %d of %d servers are unavailable: %w", down+refusing, len(urls), cause))
+}
+
+// checkIndependence reports lines of the --quorum file that lead to the same keys. Only one
+// of them can grant the lock, and the others find it busy. That is an error if it certainly
+// prevents a majority, and otherwise a warning.
+func (r *runner) checkIndependence(urls []string) error {
+	sameCluster := 0
+	for i, conn := range r.conns {
+		first := slices.IndexFunc(r.conns[:i], func(other *redisConn) bool {
+			return conn.clusterID != "" && conn.clusterID == other.clusterID ||
+				conn.probed.Database != "" && conn.probed.Database == other.probed.Database
+		})
+		if first < 0 {
+			continue
+		}
+		relation := "seem to be the same server"
+		if conn.clusterID != "" {
+			relation = "are nodes of the same cluster"
+			sameCluster++
+		}
+		err := fmt.Errorf("in %s, %s and %s %s; a quorum needs independent servers",
+			r.quorum, connection.Redact(urls[first]), connection.Redact(urls[i]), relation)
+		if r.preventsQuorum(sameCluster) {
+			return cli.UsageError(fmt.Errorf("%w, so use --redis for a single cluster", err))
+		}
+		r.warn("%v", err)
+	}
+	return nil
 }
 
 func (r *runner) majority() int { return len(r.conns)/2 + 1 }

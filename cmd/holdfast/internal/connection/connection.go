@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -29,6 +30,10 @@ type Server struct {
 
 	UsesEnvPassword bool // the password in URL is from $REDISCLI_AUTH
 	NeedsProbe      bool // only the probe revealed a cluster, or how to log in through Sentinel
+
+	// Database is the run ID and the database number, if the server reports the former.
+	// Cloned servers and proxies may share it. It is empty for a cluster.
+	Database string
 
 	addrs []string // if set, they replace the hosts in URL; see probeEach
 }
@@ -61,23 +66,19 @@ func findServer(ctx context.Context, target Server) (*Server, error) {
 // probeServer makes one attempt to connect and to detect a cluster.
 func probeServer(ctx context.Context, s Server) (*Server, error) {
 	s.Cluster, s.Label = s.Cluster || isCluster(s.URL), Redact(s.URL)
-	rdb, err := s.Dial()
+	rdb, err := s.dialWatched(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer rdb.Close()
-	if activity, ok := ctx.Value(activityKey{}).(*Activity); ok {
-		activity.Watch(rdb)
-	}
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
 		err = pingAnyMaster(ctx, cluster)
 	} else {
-		s.Cluster, err = detectCluster(ctx, rdb)
-		s.NeedsProbe = s.Cluster
+		err = s.readInfo(ctx, rdb.(*redis.Client))
 	}
 	if err != nil {
 		if isCluster(s.URL) && strings.Contains(err.Error(), "cluster support disabled") {
-			err = fmt.Errorf("%w; several hosts must be nodes of one cluster; %s", err, QuorumHint)
+			err = fmt.Errorf("%w; %w", err, ErrNotCluster)
 		}
 		return nil, UnreachableError(s.Label, addTLSHint(s.URL, explainUnknownMaster(s.URL, err)))
 	}
@@ -87,21 +88,61 @@ func probeServer(ctx context.Context, s Server) (*Server, error) {
 	return &s, nil
 }
 
-// detectCluster reports whether the server is a cluster node. If Redis refuses INFO, it
+// ErrNotCluster means that a URL lists several independent servers.
+var ErrNotCluster = errors.New("several hosts must be nodes of one cluster")
+
+// dialWatched is Dial for a client whose replies count for the Activity of ctx, if any.
+func (s *Server) dialWatched(ctx context.Context) (redis.UniversalClient, error) {
+	rdb, err := s.Dial()
+	if activity, ok := ctx.Value(activityKey{}).(*Activity); ok && err == nil {
+		activity.Watch(rdb)
+	}
+	return rdb, err
+}
+
+var runIDField = regexp.MustCompile(`(?m)^run_id:(\w+)`)
+
+// readInfo detects whether the server is a cluster node. If Redis refuses INFO, it
 // assumes a single server; --cluster exists for that case.
-func detectCluster(ctx context.Context, rdb redis.UniversalClient) (bool, error) {
+func (s *Server) readInfo(ctx context.Context, rdb *redis.Client) error {
 	if err := rdb.Ping(ctx).Err(); err != nil {
-		return false, err
+		return err
 	}
 	text, err := rdb.Info(ctx).Result()
 	var refusal redis.Error
-	if err != nil && !errors.As(err, &refusal) {
-		return false, err
+	switch id := runIDField.FindStringSubmatch(text); {
+	case err != nil && !errors.As(err, &refusal):
+		return err
+	case strings.Contains(text, "sentinel_masters:"):
+		return errors.New("the server is a Sentinel; add ?master_name=NAME to the URL")
+	case strings.Contains(text, "cluster_enabled:1"):
+		s.Cluster, s.NeedsProbe = true, true
+	case id != nil:
+		s.Database = fmt.Sprint(id[1], "/", rdb.Options().DB)
 	}
-	if strings.Contains(text, "sentinel_masters:") {
-		return false, errors.New("the server is a Sentinel; add ?master_name=NAME to the URL")
+	return nil
+}
+
+// ClusterID returns the address of one master, which is the same for all nodes of a
+// cluster, or "" if that is unknown. It reads only the slot map, as every client does.
+func (s *Server) ClusterID(ctx context.Context) string {
+	if !s.Cluster {
+		return ""
 	}
-	return strings.Contains(text, "cluster_enabled:1"), nil
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	rdb, err := s.dialWatched(ctx)
+	if err != nil {
+		return ""
+	}
+	defer rdb.Close()
+	node, err := RunUntilDone(ctx, s.Label, func() (*redis.Client, error) {
+		return rdb.(*redis.ClusterClient).MasterForKey(ctx, "any key")
+	})
+	if err != nil {
+		return ""
+	}
+	return node.Options().Addr
 }
 
 // addTLSHint adds advice if err suggests that only one side uses TLS. Redis sends no
