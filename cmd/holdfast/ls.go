@@ -89,7 +89,7 @@ func (o *options) explainEmptyList(pattern string) {
 		return
 	}
 	example := "*orders*"
-	if inspect.Text(pattern) == pattern && !strings.ContainsAny(pattern, `'\`) {
+	if inspect.Name(pattern) == pattern && !strings.ContainsAny(pattern, `'\`) {
 		example = "*" + pattern + "*"
 	}
 	subject := "lock in use"

@@ -183,7 +183,7 @@ func (conn *redisConn) resize(ctx context.Context, name string, r resizeRequest)
 		return fmt.Errorf("%s has %s instead of %d: it expired or was changed at the same time, perhaps by Redisson",
 			inspect.Quoted(name), cli.Plural(free+held, "permit"), r.size)
 	}
-	summary := fmt.Sprintf("%s had %s and now has %d, with %d held", inspect.Text(name), cli.Plural(before, "permit"), free+held, held)
+	summary := fmt.Sprintf("%s had %s and now has %d, with %d held", inspect.Name(name), cli.Plural(before, "permit"), free+held, held)
 	if r.kind == semaphoreKind {
 		summary += " (not counting any that Redisson holds)"
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -293,8 +294,13 @@ func (r *runner) withExitStatus(err error) error {
 func (r *runner) environment(ctx context.Context, args, names []string, hold holdfast.Hold) []string {
 	ctx = hold.Context(ctx)
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "HOLDFAST_TOKEN=") })
+	locks := "HOLDFAST_LOCK=" + strings.Join(args, " ")
+	if runtime.GOOS == "linux" && len(locks) >= 32*os.Getpagesize() { // the job could not start
+		locks = "HOLDFAST_LOCK="
+		r.warn("HOLDFAST_LOCK is empty, because the names are too long for an environment variable")
+	}
 	env = append(env, // the last value of a variable wins
-		"HOLDFAST_LOCK="+strings.Join(args, " "), "HOLDFAST_OWNER="+hold.Owner(), runsVariable+"="+describeRuns(ctx))
+		locks, "HOLDFAST_OWNER="+hold.Owner(), runsVariable+"="+describeRuns(ctx))
 	var tokens []string
 	for _, name := range names {
 		if token, ok := r.clients[0].FencedLock(name).Token(ctx); ok {

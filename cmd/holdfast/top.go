@@ -339,7 +339,7 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 		body = plainLines(t.pending.Holders[0].SameOwnerWarning() + confirmQuestion + "\n\n" + t.pending.Detail())
 		foot = terminal.Bold.Span("y: release   any other key: cancel")
 	case t.mode != listMode && index < 0:
-		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.selected) + unlisted)}}, "esc: back"
+		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Name(t.selected) + unlisted)}}, "esc: back"
 	case t.mode != listMode:
 		// The cycle follows the title, because long details are truncated.
 		title, rest, _ := strings.Cut(t.statuses[index].Detail(), "\n")

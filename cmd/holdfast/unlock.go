@@ -92,7 +92,7 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 // releaseSummary describes the result of a release. before is the lock as it was read,
 // and ended has the holds that were selected for release.
 func (conn *redisConn) releaseSummary(ctx context.Context, before, ended lockstatus.Status) string {
-	name, h := inspect.Text(before.Name), ended.Holders[0]
+	name, h := inspect.Name(before.Name), ended.Holders[0]
 	if len(before.Holders)+before.Omitted > len(ended.Holders) {
 		locks, err := conn.reader.Locks(ctx, before.Name)
 		if err != nil {

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/holdfast-go/holdfast/internal/abridge"
 )
 
 // Text makes a name or an owner safe to print in a terminal and to copy from there. If s
@@ -38,8 +40,12 @@ func Truncate(text string, n int) string {
 	return fmt.Sprintf("%.*s…", n-1, text)
 }
 
-// Quoted returns Text(s) in double quotes.
-func Quoted(s string) string { return `"` + Text(s) + `"` }
+// Name is Text for a name that a person reads. It abridges a very long one as the library's
+// errors and logs do.
+func Name(s string) string { return Text(abridge.Name(s)) }
+
+// Quoted returns Name(s) in double quotes.
+func Quoted(s string) string { return `"` + Name(s) + `"` }
 
 // Unescape decodes the escapes of a Go string, and reports whether all were valid.
 func Unescape(text string) (string, bool) {

@@ -43,7 +43,7 @@ func (s Status) Detail() string {
 	} else if len(s.Deadlocks) > 0 {
 		state += ", stuck behind a deadlock"
 	}
-	fmt.Fprintf(&b, "%s  %s\n", inspect.Text(s.Name), state)
+	fmt.Fprintf(&b, "%s  %s\n", inspect.Name(s.Name), state)
 	t := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	if s.RecoveryDelay != nil {
 		s.RecoveryDelay.writeDetail(t)

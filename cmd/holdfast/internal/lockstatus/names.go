@@ -26,7 +26,6 @@ func jsonName(name string) string {
 // A Name is a name that a client has published. It escapes itself in text and JSON.
 type Name string
 
-// String truncates only what is too long for a lock name: 512 bytes, each escaped as \xff.
-func (n Name) String() string { return inspect.Truncate(inspect.Text(string(n)), 4*512) }
+func (n Name) String() string { return inspect.Name(string(n)) }
 
 func (n Name) MarshalText() ([]byte, error) { return []byte(jsonName(string(n))), nil }

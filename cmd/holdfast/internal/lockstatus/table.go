@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,11 +14,16 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 )
 
-// WriteTable writes the table that ls prints.
+// WriteTable writes the table that ls prints. Only a terminal gets abridged names.
 func WriteTable(out io.Writer, statuses []Status) error {
-	rows := [][]string{Columns}
+	file, isFile := out.(*os.File)
+	rows, abridged := [][]string{Columns}, isFile && terminal.IsTerminal(file)
 	for _, s := range statuses {
-		rows = append(rows, s.Row())
+		row := s.Row()
+		if abridged {
+			row[0] = inspect.Name(s.Name)
+		}
+		rows = append(rows, row)
 	}
 	return terminal.WriteTable(out, rows)
 }

@@ -11,19 +11,22 @@ import (
 
 // WriteTable writes rows of equal length in aligned columns. Unlike text/tabwriter, it
 // accounts for wide and combining characters. Unlike Fit, it never truncates a cell.
+// A cell that is wider than a screen does not widen its column, and shifts only its own row.
 func WriteTable(out io.Writer, rows [][]string) error {
-	const gap = 3
+	const gap, screen = 3, 120
 	widths := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i, cell := range row {
-			widths[i] = max(widths[i], displayWidth(cell))
+			if width := displayWidth(cell); width <= screen {
+				widths[i] = max(widths[i], width)
+			}
 		}
 	}
 	buffered := bufio.NewWriter(out) // Flush returns any write error
 	for _, row := range rows {
 		last := len(row) - 1
 		for i, cell := range row[:last] {
-			_, _ = buffered.WriteString(cell + strings.Repeat(" ", widths[i]+gap-displayWidth(cell)))
+			_, _ = buffered.WriteString(cell + strings.Repeat(" ", gap+max(0, widths[i]-displayWidth(cell))))
 		}
 		_, _ = buffered.WriteString(row[last] + "\n")
 	}
