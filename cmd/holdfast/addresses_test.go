@@ -3,11 +3,16 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
@@ -93,8 +98,26 @@ func TestSentinelAddresses(t *testing.T) {
 func TestAllAddressesHang(t *testing.T) {
 	t.Parallel()
 	hosts := hungAddress(t) + "," + hungAddress(t)
-	for _, url := range []string{hosts, hosts + "?master_name=a"} {
-		status, _, stderr := runCLI(t, url, "ls", "--timeout", "200ms")
-		want(t, url, status, cli.ExitUnavailable, stderr, "cannot use Redis at "+hosts+": no reply within")
+	down := redistest.Start(t)
+	down.Kill()
+	for _, url := range []string{hosts, hosts + "?master_name=a", hosts + "," + down.Addr()} {
+		status, _, stderr := runCLI(t, url, "ls", "--timeout", "300ms")
+		want(t, url, status, cli.ExitUnavailable, stderr, "cannot use Redis at "+hosts, ": no reply within")
+	}
+}
+
+// go-redis fails a dial like this if the sentinels have forgotten the master since the probe.
+func TestAFailedDialIsNotAMissingKey(t *testing.T) {
+	t.Parallel()
+	rdb := redis.NewClient(&redis.Options{DialerRetries: 1, Dialer: func(context.Context, string, string) (net.Conn, error) {
+		return nil, fmt.Errorf("sentinel: %w", redis.Nil)
+	}})
+	defer rdb.Close()
+	r := &runner{options: &options{}, kind: semaphoreKind, server: &redisConn{rdb: rdb}, clients: []*holdfast.Client{newClient(t, rdb, "a")}}
+	if _, err := r.semaphore(t.Context(), "a", 0); err != nil {
+		t.Errorf("looking for the semaphore: got %v, want the error left to the acquisition", err)
+	}
+	if _, err := r.holdAll(t.Context(), r.server, nil, "a", []string{"a:1"}); err == nil {
+		t.Error("looking for enclosing runs: got nil, want an error")
 	}
 }

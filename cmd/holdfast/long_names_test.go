@@ -10,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
-	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
@@ -60,11 +58,15 @@ func TestCommandsAcceptAndAbridgeALongName(t *testing.T) {
 	}
 }
 
-func TestADeadlockAbridgesLongNames(t *testing.T) {
-	cycle := inspect.Deadlock{Behind: []string{longName(":end")}}
-	text := lockstatus.DescribeDeadlocks([]lockstatus.Deadlock{lockstatus.NewDeadlock(cycle)}, 1)
-	want(t, "deadlocks", 0, 0, text, "n:end")
-	wantShortLines(t, "deadlocks", text, 0)
+func TestADeadlockOfALongNameIsReported(t *testing.T) {
+	t.Parallel()
+	s, name := redistest.Start(t), longName(":end")
+	seedCycle(t, s.Client(t), "shop", name, "")
+	status, out, _ := runCLI(t, s.Addr(), "deadlocks", name)
+	want(t, "text", status, cli.ExitDeadlock, out, "n:end")
+	wantShortLines(t, "text", out, 0)
+	status, out, _ = runCLI(t, s.Addr(), "deadlocks", "--json")
+	want(t, "JSON", status, cli.ExitDeadlock, out, name)
 }
 
 func TestRunStartsAJobWhoseNamesExceedAVariable(t *testing.T) {

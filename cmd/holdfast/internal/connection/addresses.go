@@ -36,7 +36,7 @@ func probeEach(ctx context.Context, url string, cluster bool, addrs []string) (*
 	for range addrs {
 		switch r := <-results; {
 		case r.err != nil:
-			if failure == nil || isOutage(failure) && !isOutage(r.err) {
+			if failure == nil || isOutage(failure) {
 				failure = r.err
 			}
 		case found == nil:
