@@ -395,8 +395,7 @@ func ExampleWithReplicaAcks() {
 	defer stop()
 
 	client, err := holdfast.New(rdb,
-		holdfast.WithWatchdogTimeout(5*time.Second), // the lease
-		holdfast.WithRecoveryDelay(5*time.Second),   // at least the longest lease
+		holdfast.WithRecoveryDelay(30*time.Second), // the longest lease, by default 30 s
 		holdfast.WithReplicaAcks(1),
 	)
 	if err != nil {

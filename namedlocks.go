@@ -17,7 +17,7 @@ import (
 // [Client.RLock] wherever you can keep the Hold. NamedLocks is safe for concurrent use.
 //
 // Each successful Lock or TryLock must be matched by exactly one Unlock on the same
-// NamedLocks. An extra Unlock releases the lock of the next caller in this process. A
+// NamedLocks. An extra Unlock, as after a failed TryLock, releases another caller's lock. A
 // missing Unlock keeps the lock held for as long as the process runs, or until the limit
 // of [WithDefaultMaxHold]. The caller is not notified when that limit ends its hold.
 type NamedLocks struct {

@@ -109,8 +109,8 @@ func Example_redissonHoldCount() {
 func portReentry(ctx context.Context, lock holdfast.Lock, work, audit task) error {
 	return lock.Do(ctx, func(held context.Context) error {
 		go func() {
-			fresh := context.Background() // waits
-			if err := lock.Do(fresh, audit); err != nil {
+			async := holdfast.WithoutHolds(held) // waits
+			if err := lock.Do(async, audit); err != nil {
 				log.Print(err)
 			}
 		}()
@@ -118,7 +118,7 @@ func portReentry(ctx context.Context, lock holdfast.Lock, work, audit task) erro
 	})
 }
 
-// A call with the hold's context reenters. A goroutine with a new context waits, like
+// A call with the hold's context reenters. A goroutine that uses WithoutHolds waits, like
 // another thread in Redisson.
 func Example_redissonReentry() {
 	ctx := context.Background()
@@ -164,6 +164,61 @@ func Example_redissonSharedContext() {
 	// entered
 	// ErrDeadlock: false
 	// ErrDeadlock: true
+}
+
+// tryLock replaces a utility class with tryLock(key) and unlock(key).
+func tryLock(ctx context.Context, client *holdfast.Client, key string) (held context.Context, unlock func() error, err error) {
+	hold, err := client.RLock(key).TryLock(ctx, 5*time.Second, 0) // wait, renewed lease
+	if err != nil {
+		return ctx, func() error { return nil }, err
+	}
+	return hold.Context(ctx), func() error { return hold.Unlock(ctx) }, nil
+}
+
+func portUtility(ctx context.Context, client *holdfast.Client, key string, work task) error {
+	held, unlock, err := tryLock(ctx, client, key)
+	defer unlock() // safe after a failure
+	if err != nil {
+		return err
+	}
+	err = work(held)
+	if lost := unlock(); errors.Is(lost, holdfast.ErrLost) {
+		return errors.Join(err, lost)
+	}
+	return err
+}
+
+// The function that tryLock returns releases only the hold of that call.
+func Example_redissonUtilityClass() {
+	client, stop := start()
+	defer stop()
+
+	fmt.Println(portUtility(context.Background(), client, "lock:order", printing("working")))
+	// Output:
+	// working
+	// <nil>
+}
+
+func portMultiLock(ctx context.Context, client *holdfast.Client, ids []string, work task) error {
+	var locks []holdfast.Lock
+	for _, id := range ids {
+		locks = append(locks, client.RLock("lock:seat:"+id))
+	}
+	return client.MultiLock(locks...).Do(ctx, work,
+		holdfast.WithWait(5*time.Second))
+}
+
+// The IDs need not be sorted or distinct, but there must be at least one.
+func Example_redissonMultiLock() {
+	client, stop := start()
+	defer stop()
+
+	fmt.Println(portMultiLock(context.Background(), client, []string{"7", "3", "7"}, printing("working")))
+	fmt.Println(portMultiLock(context.Background(), client, nil, printing("working")))
+	// Output:
+	// working
+	// <nil>
+	// acquire "multi()": holdfast: a multi lock has no members
 }
 
 func portFencedLock(ctx context.Context, client *holdfast.Client, write func(context.Context, int64) error) error {

@@ -36,8 +36,13 @@ func ports(client *holdfast.Client) map[string]sample {
 		"reentry": {order, func(ctx context.Context, work task) error {
 			return portReentry(ctx, order, work, func(context.Context) error { return nil })
 		}},
+		"utility class": {order, func(ctx context.Context, work task) error {
+			return portUtility(ctx, client, "lock:order", work)
+		}},
+		"multi": {client.RLock("lock:seat:3"), func(ctx context.Context, work task) error {
+			return portMultiLock(ctx, client, []string{"7", "3"}, work)
+		}},
 		"fair":  do(client.FairLock("lock:queue")),
-		"multi": do(client.MultiLock(order, client.RLock("lock:stock"))),
 		"read":  do(prices.ReadLock()),
 		"write": do(prices.WriteLock()),
 		"fenced": {client.FencedLock("lock:ledger"), func(ctx context.Context, work task) error {
@@ -145,11 +150,15 @@ func TestRedissonReentrySampleKeepsTheGoroutineWaiting(t *testing.T) {
 		lock := holdfasttest.NewClient(t).RLock("lock:order")
 		audited := make(chan time.Time, 1)
 		var worked time.Time
-		err := portReentry(t.Context(), lock, func(context.Context) error {
+		type requestKey struct{}
+		err := portReentry(context.WithValue(t.Context(), requestKey{}, "42"), lock, func(context.Context) error {
 			time.Sleep(time.Minute)
 			worked = time.Now()
 			return nil
-		}, func(context.Context) error {
+		}, func(ctx context.Context) error {
+			if ctx.Err() != nil || ctx.Value(requestKey{}) != "42" {
+				t.Errorf("got %v and the value %v, want a live context with the request's values", ctx.Err(), ctx.Value(requestKey{}))
+			}
 			audited <- time.Now()
 			return nil
 		})
@@ -160,6 +169,44 @@ func TestRedissonReentrySampleKeepsTheGoroutineWaiting(t *testing.T) {
 			t.Errorf("the goroutine entered %v before the work ended", early)
 		}
 		synctest.Wait()
+	})
+}
+
+// The second call fails and runs its deferred unlock, once with an unrelated context and once
+// as asynchronous work of the holder.
+func TestRedissonUtilitySampleReleasesNothingAfterAFailure(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := holdfasttest.NewClient(t)
+		err := portUtility(t.Context(), client, "lock:order", func(held context.Context) error {
+			for _, ctx := range []context.Context{t.Context(), holdfast.WithoutHolds(held)} {
+				if err := portUtility(ctx, client, "lock:order", nil); !errors.Is(err, holdfast.ErrNotAcquired) {
+					t.Errorf("the second call: got %v, want ErrNotAcquired", err)
+				}
+			}
+			if isHeld, err := client.RLock("lock:order").IsHeld(held); !isHeld {
+				t.Errorf("the first call: got false, %v, want it to hold the lock still", err)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Errorf("got %v, want nil", err)
+		}
+	})
+}
+
+// Java's work would finish without the lock.
+func TestRedissonTryLockSampleCancelsWorkThatOutlastsItsLease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		err := portTryLock(t.Context(), holdfasttest.NewClient(t).RLock("lock:order"), func(ctx context.Context) error {
+			<-ctx.Done()
+			return nil
+		})
+		if took := time.Since(began); !errors.Is(err, holdfast.ErrLost) || took > 30*time.Second {
+			t.Errorf("got %v after %v, want ErrLost within the lease of 30s", err, took)
+		}
 	})
 }
 

@@ -94,12 +94,13 @@
 // and then tries the others. A turn therefore costs one round trip more than that of a
 // plain lock. All callers choose that member by its server's address, so use the same
 // addresses in all processes. The lock does not depend on that server: if it fails,
-// becomes slow or has a dead process's key, the callers move to another one.
+// becomes slow or has a dead process's key, the callers move to another one. A failure delays
+// them by about a second, and such a key by up to two.
 //
 // Of concurrent callers with little or no wait, one normally acquires the lock. There can
 // be no winner if a competitor is slow to release its members, or if one server is slow
 // and another has a dead process's key. Under contention, a slow server lowers the
-// throughput of polling callers.
+// throughput of callers that poll or have no advisory queue.
 //
 // Package internal/quorum explains both mechanisms.
 //

@@ -41,6 +41,10 @@
 //	  release.end    ends the hold, and the owner with its last hold; starts a rollback
 //	                 if the release failed
 //
+// Unlock reports a key that was deleted after the last renewal as a loss. It cannot do so if
+// the release fails or has to be sent again, or after a local handoff, whose successor then
+// detects the loss.
+//
 // Two operations move the lock to a placeholder ID instead of freeing it: the last Unlock
 // during a minimum hold time (minhold.go), and Hold.GiveAway (transfer.go). Holds that
 // end without an Unlock go through Hold.End or Owner.End; see EndReason.

@@ -14,6 +14,10 @@
 // each lock once and never scans keys. Of another client's report, it requests only the
 // calls that carry a blocking owner, so its cost does not depend on unrelated calls.
 //
+// The graph omits cycles of more than 32 calls, locks with more than 1,000 readers, and a
+// client's nested calls beyond the oldest 250. A cycle through a reader that waits behind a
+// writer is not reported either; see below.
+//
 // # Confirmation
 //
 // Reports are up to a second old, are read at different times, and outlive a process

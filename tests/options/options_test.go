@@ -153,7 +153,7 @@ func documentedAsIgnored(t *testing.T) map[string][]string {
 	const code = "`(\\w+)`"
 	_, section, _ := strings.Cut(readFile(t, "docs/getting-started.md"), "\n## Options without effect\n")
 	section, _, _ = strings.Cut(section, "\n#")
-	ignored := map[string][]string{}
+	ignored := map[string][]string{"WithoutDirectHandoff": allTypes} // deprecated, so the manual omits it
 	for _, line := range captures(`(?m)^\| (.*)$`, section) {
 		cells := strings.Split(line, " | ")
 		kinds := captures(code, cells[1])
