@@ -58,8 +58,8 @@ func TestCommandsIgnoreAFrozenMasterThatWasReplaced(t *testing.T) {
 	}
 	redistest.Eventually(t, redistest.HangTimeout, "the other nodes have replaced it", func() bool {
 		for _, node := range c.Nodes[1:] {
-			slots, err := node.Client(t).ClusterSlots(t.Context()).Result()
-			if err != nil || strings.Contains(fmt.Sprint(slots), c.Nodes[0].Addr()) ||
+			slots, err := node.Do(t.Context(), "CLUSTER", "SLOTS").Result()
+			if err != nil || strings.Contains(fmt.Sprint(slots), fmt.Sprint("127.0.0.1 ", c.Nodes[0].Port, " ")) ||
 				!strings.Contains(node.Do(t.Context(), "CLUSTER", "INFO").String(), "cluster_state:ok") {
 				return false
 			}

@@ -3,6 +3,7 @@ package connection
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -89,4 +90,25 @@ func pingAnyMaster(ctx context.Context, cluster *redis.ClusterClient) error {
 		}))
 	}()
 	return <-first
+}
+
+// emptyShardFilter is a hook that removes shards without slots from CLUSTER SHARDS,
+// which go-redis uses since 9.24. Redis 7.0 lists a replaced master as such a shard, and
+// commands that visit all masters would fail on it.
+type emptyShardFilter struct{}
+
+func (emptyShardFilter) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (emptyShardFilter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (emptyShardFilter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		err := next(ctx, cmd)
+		if shards, ok := cmd.(*redis.ClusterShardsCmd); ok {
+			shards.SetVal(slices.DeleteFunc(shards.Val(), func(s redis.ClusterShard) bool { return len(s.Slots) == 0 }))
+		}
+		return err
+	}
 }

@@ -227,7 +227,9 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 		if s.addrs != nil {
 			options.Addrs = s.addrs
 		}
-		return redis.NewClusterClient(options), nil
+		rdb := redis.NewClusterClient(options)
+		rdb.OnNewNode(func(node *redis.Client) { node.AddHook(emptyShardFilter{}) })
+		return rdb, nil
 	}
 	if isSentinel(parsed) {
 		options, err := redis.ParseFailoverURL(parsed)
