@@ -13,14 +13,13 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 )
 
 func TestMain(m *testing.M) {
 	redistest.SetDefaultParallelism(8)
-	goleak.VerifyTestMain(m)
+	leakcheck.Main(m)
 }
 
 // outputs is what each example prints.

@@ -95,7 +95,7 @@ type Lock interface {
 	// to be held, and a quorum lock requires a majority.
 	//
 	// IsHeld and HoldCount accept a context that was canceled by the end of a hold. Once
-	// the owner has unlocked all of its holds or lost them, they return false and 0
+	// all of the owner's holds have ended, for any reason, they return false and 0
 	// without an error, even while Redis is down.
 	IsHeld(ctx context.Context) (bool, error)
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -61,7 +62,7 @@ func isCommandError(err error) bool {
 func (s *session) handleSubscribed(channel string) error {
 	t := s.popExpected(subscribe)
 	if t == nil || t.channel != channel {
-		return fmt.Errorf("unexpected subscription confirmation for channel %q", channel)
+		return fmt.Errorf("unexpected subscription confirmation for channel %q", abridge.Name(channel))
 	}
 	s.accepted = true
 	if t.session != s {

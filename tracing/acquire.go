@@ -211,7 +211,7 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 		)
 		if owner != "" {
 			s.span.SetAttributes(AttrOwner.String(owner))
-		} else if member := memberName(err); member != "" {
+		} else if member := memberName(s.parent, err); member != "" {
 			s.span.SetAttributes(attrMember.String(exportable(member)))
 		}
 	}

@@ -1,6 +1,7 @@
 package tracing
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -53,10 +54,14 @@ func replyCode(err error) string {
 	return code
 }
 
-// memberName returns the first member of a multi or quorum lock that err names, or "".
-func memberName(err error) string {
-	var member interface{ MemberName() string }
-	if !errors.As(err, &member) {
+// memberName returns the first member of a multi or quorum lock that err names, or "". It
+// ignores the cause of the call's context, which may be the error of another lock.
+func memberName(ctx context.Context, err error) string {
+	var member interface {
+		error
+		MemberName() string
+	}
+	if !errors.As(err, &member) || errors.Is(context.Cause(ctx), member) {
 		return ""
 	}
 	return member.MemberName()

@@ -43,13 +43,12 @@ func (s *Server) MemberError(lock string, err error) error {
 }
 
 // WithMember returns an error with err's message from which package tracing can read the name
-// of the member that it concerns, or nil if err is nil. The cause of a hold's end must not have
-// one, because it becomes part of the errors of other locks' calls.
+// of the member that it concerns, or nil if err is nil.
 func WithMember(lock string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return memberError{err, lock}
+	return &memberError{err, lock}
 }
 
 type memberError struct {
@@ -57,8 +56,8 @@ type memberError struct {
 	lock string
 }
 
-func (e memberError) Unwrap() error      { return e.error }
-func (e memberError) MemberName() string { return e.lock }
+func (e *memberError) Unwrap() error      { return e.error }
+func (e *memberError) MemberName() string { return e.lock }
 
 // Member returns the text with which errors identify a lock on this server.
 func (s *Server) Member(lock string) string {

@@ -22,11 +22,11 @@ func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
 }
 
 // OwnerHolds reports whether ctx carries an owner of l, and whether that owner still holds
-// the lock as far as this process knows. An owner that has ended or has no holds does not,
+// the lock as far as this process knows. An owner whose holds have all ended does not,
 // even if its release has not reached Redis yet.
 func OwnerHolds(ctx context.Context, l *Lock) (carried, holds bool) {
 	o := OwnerFromContext(ctx, l)
-	return o != nil, o != nil && o.EndCause() == nil && o.Count() > 0
+	return o != nil, o != nil && o.HasLiveHold()
 }
 
 // query is Object.Query for any form of reply. parse must return the reply's error, if any.
@@ -112,14 +112,18 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 
 // HoldCount returns how many holds of the owner that ctx carries are not unlocked yet.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
-	carried, holds := OwnerHolds(ctx, l)
-	if carried && !holds {
+	if carried, holds := OwnerHolds(ctx, l); carried && !holds {
 		return 0, nil // Redis, which may be down, cannot change that
 	}
-	if holds && isEndOfHold(context.Cause(ctx)) {
+	if ctx != nil && isEndOfHold(context.Cause(ctx)) {
 		// A reentrant hold or one of another lock has ended. The caller had to pass this
 		// context, and has not canceled it.
-		ctx = context.WithoutCancel(ctx)
+		deadline, limited := ctx.Deadline()
+		if ctx = context.WithoutCancel(ctx); limited {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, deadline)
+			defer cancel()
+		}
 	}
 	i, err := l.inspect(ctx, "count holds of")
 	return i.count, err

@@ -214,6 +214,17 @@ func (o *Owner) Count() int {
 	return len(o.holds)
 }
 
+// HasLiveHold reports whether one of the owner's holds has not ended. Count also includes
+// those that Close has ended, because Unlock still releases them.
+func (o *Owner) HasLiveHold() bool {
+	if o.EndCause() != nil {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.ContainsFunc(o.holds, func(h *Hold) bool { return h.lifecycle.Err == nil })
+}
+
 // redisCount returns the hold count that Redis should have. A hold that is being
 // transferred counts until the transfer has finished.
 func (o *Owner) redisCount() int {

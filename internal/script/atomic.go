@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
@@ -47,8 +48,12 @@ func crossSlotError(op *Op, err error) error {
 	if slices.ContainsFunc(op.members, func(m Op) bool { return keys.Slot(m.Keys[0]) != slot }) {
 		return ErrSplit
 	}
+	names := make([]string, len(op.Keys))
+	for i, key := range op.Keys {
+		names[i] = abridge.Name(key)
+	}
 	return fmt.Errorf("%w: the cluster or proxy puts %q in different slots; check the name and any key-prefix hook",
-		err, op.Keys)
+		err, names)
 }
 
 // Split splits the reply to an Atomic operation into the replies to its n members. If a

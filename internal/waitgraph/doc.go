@@ -15,8 +15,9 @@
 // calls that carry a blocking owner, so its cost does not depend on unrelated calls.
 //
 // The graph omits cycles of more than 32 calls, locks with more than 1,000 readers, and a
-// client's nested calls beyond the oldest 250. A cycle through a reader that waits behind a
-// writer is not reported either; see below.
+// client's nested calls beyond the oldest 250 or beyond 256 KiB, which is about 60 names of
+// 4,096 bytes. A cycle through a reader that waits behind a writer is not reported either; see
+// below.
 //
 // # Confirmation
 //

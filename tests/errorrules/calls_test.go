@@ -344,7 +344,7 @@ func TestEveryPublicCallHasARow(t *testing.T) {
 			receiver = "Lock"
 		}
 		// These do not contact Redis.
-		if pkg != "tracing" && !slices.Contains([]string{"Context", "Token", "FencingToken"}, name) {
+		if pkg != "tracing" && !slices.Contains([]string{"Context", "Token", "FencingToken", "WithoutHolds"}, name) {
 			missing[strings.TrimPrefix(receiver+"."+name, ".")] = true
 		}
 	}

@@ -113,3 +113,37 @@ func TestIsHeldFailsIfTheCallerCancelsTheContextOfALiveHold(t *testing.T) {
 		z.MustUnlock(h)
 	})
 }
+
+// Close leaves the owners in place, so that Unlock can still release their locks.
+func TestAHoldThatCloseEndedIsNotHeld(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		closing, member := z.DirectClient(), z.Client.RLock("stock")
+		multi := z.Client.MultiLock(closing.RLock("orders"), member)
+		h := z.MustLock(multi)
+		held := h.Context(z.Ctx())
+		z.WantError("Close", closing.Close(), nil)
+		<-held.Done()
+		for _, l := range []holdfast.Lock{multi, closing.RLock("orders"), member, z.Client.RLock("unrelated")} {
+			if isHeld, err := l.IsHeld(held); isHeld || err != nil {
+				z.Errorf("IsHeld of %s: got %v, %v, want false and no error", l.Name(), isHeld, err)
+			}
+		}
+		z.MustUnlock(h)
+	})
+}
+
+func TestIsHeldKeepsTheDeadlineOfAnEndedReentry(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		l := z.DirectClient().RLock("orders")
+		limited, cancel := context.WithTimeout(z.MustLock(l).Context(z.Ctx()), time.Second)
+		defer cancel()
+		began := time.Now()
+		_ = l.Do(limited, func(reentered context.Context) error { limited = reentered; return nil })
+		z.Server.Kill()
+		_, err := l.IsHeld(limited)
+		z.WantError("IsHeld", err, holdfast.ErrUnavailable)
+		if took := time.Since(began); took > time.Second {
+			z.Errorf("got the error after %v, want it by the deadline of 1s", took)
+		}
+	})
+}

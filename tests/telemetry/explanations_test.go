@@ -62,15 +62,17 @@ func TestTheSpanOfARefusedMultiLockNamesTheBusyMember(t *testing.T) {
 	}
 }
 
-// The cause of the context names a member of the lost multi lock.
-func TestASpanDoesNotNameTheMemberOfAnEnclosingLock(t *testing.T) {
+// An errgroup cancels its other calls with the first error as the cause.
+func TestASpanDoesNotNameTheMemberOfAnotherCall(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		r := fixture.NewRecorder()
 		c := z.DirectClient(r.Options()...)
 		busy := z.MustLock(z.Lock)
-		outer := z.MustLock(c.MultiLock(c.RLock("a"), c.RLock("b")), holdfast.WithLease(time.Second))
-		_, err := c.RLock("orders").Lock(outer.Context(z.Ctx()))
-		z.WantError("Lock", err, holdfast.ErrLost)
+		_, refusal := c.MultiLock(c.RLock("orders"), c.RLock("stock")).TryLock(z.Ctx(), 0, 0)
+		ctx, cancel := context.WithCancelCause(z.Ctx())
+		time.AfterFunc(time.Second, func() { cancel(refusal) })
+		_, err := c.RLock("orders").Lock(ctx)
+		z.WantError("Lock", err, context.Canceled)
 		wantLatest(z, r, tracing.SpanAcquire, "lock.member", "")
 		z.MustUnlock(busy)
 	})
