@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -305,5 +306,12 @@ func TestAReaderOvertakesOnlyIfNoWriterHoldsTheLock(t *testing.T) {
 		if got, victims := w.walk("c0").Overtakers("c0"), w.victims(); len(got) != want || len(victims) != 1-want {
 			t.Errorf("held by %s: got overtakers %v and victims %v, want %d and %d", holder, got, victims, want, 1-want)
 		}
+	}
+}
+
+func TestACycleShortensLongNames(t *testing.T) {
+	long := Key(strings.Repeat("a", 4096))
+	if got := (Cycle{{Holds: long, Needs: Need{Key: long}}}).String(); len(got) > 1000 {
+		t.Errorf("got %d bytes, want at most 1000", len(got))
 	}
 }

@@ -64,7 +64,7 @@ func TestWaitingWithoutHoldsIsNoDeadlock(t *testing.T) {
 	})
 }
 
-// An outage is the usual reason for a loss. In the last two cases, the member "stock" is still
+// An outage is the usual reason for a loss. In the last three cases, the member "stock" is still
 // held by an outer hold of a longer lease, and Redis cannot confirm that.
 func TestALostHoldIsNotHeldWhileRedisIsDown(t *testing.T) {
 	t.Parallel()
@@ -73,6 +73,9 @@ func TestALostHoldIsNotHeldWhileRedisIsDown(t *testing.T) {
 		"quorum": ordersQuorum,
 		"multi": func(c []*holdfast.Client) holdfast.Lock {
 			return c[0].MultiLock(c[0].RLock("orders"), c[0].RLock("stock"))
+		},
+		"quorum of two": func(c []*holdfast.Client) holdfast.Lock {
+			return c[0].RedLock(c[0].RLock("stock"), c[1].RLock("stock"))
 		},
 		"multi with a quorum": func(c []*holdfast.Client) holdfast.Lock {
 			return c[0].MultiLock(ordersQuorum(c), c[0].RLock("stock"))
