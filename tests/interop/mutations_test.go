@@ -4,11 +4,15 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/holdfast-go/holdfast/tests/interop/mutations"
+	"github.com/holdfast-go/holdfast/internal/mutations"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
+
+const repositoryRoot = "../.."
 
 // mutantVariable is set in a test process that was built with a mutation.
 const mutantVariable = "HOLDFAST_INTEROP_MUTANT"
@@ -21,10 +25,10 @@ func TestDifferencesFromRedissonAreDetected(t *testing.T) {
 		return
 	}
 	t.Parallel()
-	for _, m := range mutations.Files {
+	for _, m := range mutations.Interop {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()
-			overlay, err := m.Overlay(t.TempDir())
+			overlay, err := m.Overlay(repositoryRoot, t.TempDir())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -43,4 +47,26 @@ func TestDifferencesFromRedissonAreDetected(t *testing.T) {
 			results.note("mutation %q: detected by %s", m.Name, subtest)
 		})
 	}
+}
+
+// mutateScripts returns a copy of scripts that contains a mutation of their Lua files.
+func mutateScripts(t *testing.T, m mutations.Mutation, scripts []*script.Script) []*script.Script {
+	t.Helper()
+	files, err := m.Apply(repositoryRoot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	scripts = slices.Clone(scripts)
+	for path, mutated := range files {
+		original, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		i := slices.IndexFunc(scripts, func(s *script.Script) bool { return s.Source == string(original) })
+		if i < 0 {
+			t.Fatalf("got no script with the source of %s, want one", path)
+		}
+		scripts[i] = script.New(scripts[i].Name, mutated)
+	}
+	return scripts
 }

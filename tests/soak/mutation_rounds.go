@@ -3,7 +3,7 @@ package main
 import "time"
 
 // A mutationRound is the short round that exposes the mutation of the same name in
-// package mutations. Only its workers are built with the bug. The mutation is caught if
+// mutations.Soak. Only its workers are built with the bug. The mutation is caught if
 // one of the named checks reports a violation.
 type mutationRound struct {
 	name     string

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/holdfast-go/holdfast/tests/soak/mutations"
+	"github.com/holdfast-go/holdfast/internal/mutations"
 )
 
 // The two lists are joined by name, so a mutation without a round would never run.
@@ -13,7 +13,7 @@ func TestEveryMutationHasOneRound(t *testing.T) {
 	for _, m := range mutationRounds {
 		got = append(got, m.name)
 	}
-	for _, m := range mutations.All {
+	for _, m := range mutations.Soak {
 		want = append(want, m.Name)
 	}
 	if !slices.Equal(got, want) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/tests/soak/mutations"
+	"github.com/holdfast-go/holdfast/internal/mutations"
 )
 
 // A mutationResult records whether a mutation was caught.
@@ -113,32 +112,20 @@ func (m mutationRound) build(ctx context.Context, dir string, i int) (string, er
 	if err != nil {
 		return "", err
 	}
-	mutation, found := mutations.Named(m.name)
-	if !found {
+	at := slices.IndexFunc(mutations.Soak, func(other mutations.Mutation) bool { return other.Name == m.name })
+	if at < 0 {
 		return "", fmt.Errorf("package mutations does not define %q", m.name)
 	}
-	files, err := mutation.Apply(root)
+	dir = filepath.Join(dir, fmt.Sprintf("mutant-%02d", i))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return "", err
+	}
+	overlay, err := mutations.Soak[at].Overlay(root, dir)
 	if err != nil {
 		return "", err
 	}
-	replace := map[string]string{}
-	for path, text := range files {
-		copied := filepath.Join(dir, fmt.Sprintf("mutation%d-%s", i, filepath.Base(path)))
-		if err := os.WriteFile(copied, []byte(text), 0o644); err != nil {
-			return "", err
-		}
-		replace[path] = copied
-	}
-	overlay, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
-	overlayFile := filepath.Join(dir, fmt.Sprintf("mutation%d.json", i))
-	if err := os.WriteFile(overlayFile, overlay, 0o644); err != nil {
-		return "", err
-	}
-	binary := filepath.Join(dir, fmt.Sprintf("mutation%d", i))
-	build := exec.CommandContext(ctx, "go", "build", "-overlay", overlayFile, "-o", binary, ".")
+	binary := filepath.Join(dir, "soak")
+	build := exec.CommandContext(ctx, "go", "build", "-overlay", overlay, "-o", binary, ".")
 	build.Dir = filepath.Join(root, "tests", "soak")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("mutation %q: %w\n%s", m.name, err, out)
