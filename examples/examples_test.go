@@ -70,6 +70,8 @@ func TestExamples(t *testing.T) {
 					s := redistest.Start(t)
 					url = "redis://" + s.Addr()
 					defer s.AwaitCleanup(t, "*")
+				} else if name == "quickstart" { // it embeds no server
+					url = "redis://" + redistest.StartMiniredis(t).Addr()
 				}
 				cmd := exec.Command(filepath.Join(bin, name))
 				cmd.Env = append(os.Environ(), "REDIS_URL="+url)
