@@ -1,20 +1,13 @@
 #!/usr/bin/env bash
 # Runs gofmt, go vet and staticcheck on every module, and govulncheck on the library.
-# "lint.sh core" skips govulncheck, go vet for macOS and two modules while they have no new
-# code. Each of these takes minutes to build.
+# "lint.sh core" skips govulncheck, go vet for macOS, and go vet and staticcheck for the two
+# modules with large dependencies. Each of these takes minutes to build, and runs nightly.
 # "lint.sh download" only downloads the modules that "lint.sh core" needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# A commit at which the two modules with large dependencies passed. After changing one of
-# them, you may advance it to a commit at which "make lint" has passed.
-passed=04aa4426
 modules=(. cmd/holdfast tests examples/tracing bench tests/interop tests/soak)
-for module in tests/dashboard examples/adapters; do
-	if [ $# = 0 ] || ! git diff --quiet $passed -- $module 2>/dev/null; then
-		modules+=("$module")
-	fi
-done
+[ $# != 0 ] || modules+=(tests/dashboard examples/adapters)
 
 if [ "${1:-}" = download ]; then
 	GOWORK=off go -C scripts/tools mod download
