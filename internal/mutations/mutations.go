@@ -4,9 +4,8 @@
 // The package's test verifies that every mutation still applies. With -inject, it also
 // runs those that ordinary tests must catch:
 //
-//	. scripts/build-flags.sh                                           # faster builds
-//	go -C internal/mutations test -inject -timeout 0                   # all
-//	go -C internal/mutations test -inject -run '/no local handoff'     # by name
+//	make mutations                            # all
+//	make mutations ONLY='no local handoff'    # by name
 //
 // The modules tests/soak and tests/interop run the lists in soak.go and interop.go.
 package mutations

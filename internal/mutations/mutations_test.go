@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	if *inject {
 		fmt.Printf("caught %d of %d mutations\n", caught.Load(), selected.Load())
 		if selected.Load() == 0 {
-			fmt.Println("no mutation matches -run, which takes a pattern such as '/no local handoff'")
+			fmt.Println("no mutation has a matching name")
 			os.Exit(1)
 		}
 	}

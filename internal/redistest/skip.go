@@ -9,7 +9,7 @@ import (
 )
 
 // Long skips a slow test under -short: it runs in "make test-full" but not in
-// "make test".
+// "make test". See also [Heavy].
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {

@@ -80,6 +80,7 @@ func TestABatchCollectsAmongItsClientsSmallMultiLocks(t *testing.T) {
 
 // Ten accounts allow at most 600 transfers a second.
 func TestMultiLocksWithAShortWaitServeMostOfAPeak(t *testing.T) {
+	redistest.Heavy(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const calls, perSecond = 1500, 500

@@ -162,6 +162,7 @@ func TestARatioSamplerDropsBackgroundCommands(t *testing.T) {
 
 // Only the election's own lock is marked, and the function keeps the caller's span.
 func TestAnElectionIsMarkedInMetricsAndLogsNothing(t *testing.T) {
+	redistest.Heavy(t)
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		var log fixture.Log
 		r := fixture.NewRecorder()

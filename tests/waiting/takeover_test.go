@@ -73,6 +73,7 @@ func (e *election) replaceLeaders() {
 // The count includes the former leaders, which become standbys after a second. Each takeover
 // also has a fixed cost, for the few names that have queues.
 func TestAMassTakeoverIsCheapTwiceInARow(t *testing.T) {
+	redistest.Heavy(t)
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		names, server := int64(*takeoverNames), limitCapacity(z, 2*time.Microsecond)
 		e := startElection(z, z.Clients(5, fixture.WithoutClientInfo), int(names))
