@@ -3,6 +3,7 @@ package holds
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -65,4 +66,21 @@ func firstInQueue(z *fixture.Env) string {
 		z.Fatal(err)
 	}
 	return first
+}
+
+// The verification after a force-unlock is briefly delayed, so Close can come first.
+func TestAClosedClientVerifiesNoHold(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		lock := z.Client.RLock("orders")
+		z.MustLock(lock)
+		if _, err := lock.ForceUnlock(z.Ctx()); err != nil {
+			z.Fatal(err)
+		}
+		before := z.CommandCount("evalsha") + z.CommandCount("eval")
+		_ = z.Client.Close()
+		time.Sleep(time.Second)
+		if got := z.CommandCount("evalsha") + z.CommandCount("eval") - before; got != 0 {
+			z.Errorf("got %d scripts after Close, want none", got)
+		}
+	})
 }
