@@ -48,7 +48,6 @@ func forEachPool(t *testing.T, name string, test func(s *switchover)) {
 // This is TestSwitchoverALostHoldEndsBeforeTheLockIsFreed with each pool.
 func TestSwitchoverALostHoldEndsFirstWithAnyPool(t *testing.T) {
 	t.Parallel()
-	redistest.Long(t)
 	for name, holder := range map[string]idleHolder{
 		"crashed master":              {age: 10 * time.Millisecond},
 		"a new hold, hanging master":  {age: 10 * time.Millisecond, hangs: true},
