@@ -98,7 +98,7 @@ func TestEveryClientFindsThePromotedReplicaOfAFrozenMaster(t *testing.T) {
 			master, replica := shards[0][0], shards[0][1]
 			var clients []*holdfast.Client
 			var holds []holdfast.Hold
-			for i := range 8 {
+			for i := range 20 { // about one in three depends on the limit for a frozen node
 				client, lock := c.NewClient(pass(c.Env, c.dial())), fmt.Sprint("{b}:job:", i)
 				clients, holds = append(clients, client), append(holds, c.MustLock(client.RLock(lock)))
 				c.ExecOn(replica, "RESTORE", lock, 30_000, master.Do(c.Ctx(), "DUMP", lock).Val())
