@@ -145,7 +145,7 @@ func TestLongFixedReadLeaseEndsOnTime(t *testing.T) {
 		h := z.MustLock(z.Read, holdfast.WithLease(4*time.Second))
 		time.Sleep(3950 * time.Millisecond)
 		z.WantError("before the margin of 1%", h.Err(), nil)
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(11 * time.Millisecond) // a confirmation at the last moment is trusted for up to 1 ms
 		z.WantError("within the margin", h.Err(), holdfast.ErrLost)
 	})
 }
