@@ -90,7 +90,7 @@ var serviceKinds = [ServiceKinds]struct {
 	{kinds[6], singleLocks, func(c []*holdfast.Client, name, _ string, size int) fixture.AcquireFunc {
 		return fixture.AcquirePermits(c[0].PermitSemaphore(name, holdfast.WithInitialPermits(2)).Acquire, size)
 	}},
-	{groupKinds[0], [3]float64{0.5, 0.4, 0.2}, func(c []*holdfast.Client, name, other string, _ int) fixture.AcquireFunc {
+	{groupKinds[0], [3]float64{0.5, 0.4, 0.15}, func(c []*holdfast.Client, name, other string, _ int) fixture.AcquireFunc {
 		return c[0].MultiLock(c[0].RLock(name), c[0].RLock(other)).Lock
 	}},
 	{groupKinds[4], [3]float64{0.3, 0.3, 0.2}, func(c []*holdfast.Client, name, _ string, _ int) fixture.AcquireFunc {
