@@ -142,7 +142,7 @@ var libraryMutationRounds = []mutationRound{
 		},
 		caughtBy: []string{checkOverlap},
 	}, {
-		name: "a reader has no lease of its own",
+		name: "a reader has no separate lease",
 		round: round{
 			Load: map[string]int{"readers": 6}, NoCommandFaults: true, Faults: []string{},
 		},
