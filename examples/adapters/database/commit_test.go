@@ -1,0 +1,195 @@
+package database
+
+// "make test-examples" builds this file and database.go with the library's dependencies,
+// so neither may import a database driver or use another file of this package.
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+)
+
+// A fakeServer stands in for PostgreSQL with pgx's driver, for one transaction. As in pgx,
+// Commit stops waiting when the context of BeginTx is done, and the server still commits.
+type fakeServer struct {
+	beginTime, commitTime time.Duration
+
+	ctx                   context.Context // of BeginTx
+	committed, rolledBack atomic.Bool
+}
+
+func (s *fakeServer) Connect(context.Context) (driver.Conn, error) { return s, nil }
+func (s *fakeServer) Driver() driver.Driver                        { return nil }
+func (s *fakeServer) Prepare(string) (driver.Stmt, error)          { return nil, errors.ErrUnsupported }
+func (s *fakeServer) Begin() (driver.Tx, error)                    { return nil, errors.ErrUnsupported }
+func (s *fakeServer) Close() error                                 { return nil }
+
+func (s *fakeServer) BeginTx(ctx context.Context, _ driver.TxOptions) (driver.Tx, error) {
+	s.ctx = ctx
+	select {
+	case <-time.After(s.beginTime):
+		return s, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (s *fakeServer) Commit() error {
+	done := make(chan struct{})
+	time.AfterFunc(s.commitTime, func() {
+		s.committed.Store(true)
+		close(done)
+	})
+	select {
+	case <-done:
+		return nil
+	case <-s.ctx.Done():
+		return s.ctx.Err()
+	}
+}
+
+func (s *fakeServer) Rollback() error {
+	s.rolledBack.Store(true)
+	return nil
+}
+
+// transact calls InTransaction with work that ignores its context.
+func (s *fakeServer) transact(ctx context.Context, lock holdfast.Lock, work func()) error {
+	db := sql.OpenDB(s)
+	defer db.Close()
+	return InTransaction(ctx, lock, db, func(context.Context, *sql.Tx) error {
+		work()
+		return nil
+	})
+}
+
+func (s *fakeServer) wantRollback(t *testing.T) {
+	t.Helper()
+	synctest.Wait() // database/sql rolls back in a goroutine
+	if s.committed.Load() || !s.rolledBack.Load() {
+		t.Errorf("got committed %v and rolled back %v, want only a rollback", s.committed.Load(), s.rolledBack.Load())
+	}
+}
+
+// withLock runs test in virtual time.
+func withLock(t *testing.T, test func(*testing.T, holdfast.Lock)) {
+	synctest.Test(t, func(t *testing.T) { test(t, holdfasttest.NewClient(t).RLock("lock:account")) })
+}
+
+func TestACancellationDuringTheCommitDoesNotReleaseTheLock(t *testing.T) {
+	withLock(t, func(t *testing.T, lock holdfast.Lock) {
+		server, result := &fakeServer{commitTime: 2 * time.Second}, make(chan error, 1)
+		request, disconnect := context.WithCancel(t.Context())
+		go func() { result <- server.transact(request, lock, func() {}) }()
+		time.Sleep(time.Second)
+		disconnect()
+		err := lock.Do(t.Context(), func(context.Context) error {
+			if !server.committed.Load() {
+				t.Error("the next holder got the lock before the commit, want it afterward")
+			}
+			return nil
+		})
+		if err := errors.Join(err, <-result); err != nil {
+			t.Errorf("got %v, want nil", err)
+		}
+	})
+}
+
+func TestADeadlineEndsTheWaitForTheLockAndForTheDatabase(t *testing.T) {
+	for _, slow := range []string{"lock", "database"} {
+		withLock(t, func(t *testing.T, lock holdfast.Lock) {
+			if slow == "lock" {
+				holdfasttest.Busy(t, lock)
+			}
+			request, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			server := &fakeServer{beginTime: time.Hour}
+			err := server.transact(request, lock, func() { t.Errorf("slow %s: the work ran", slow) })
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("slow %s: got %v, want DeadlineExceeded", slow, err)
+			}
+		})
+	}
+}
+
+// The rollback does not wait for the work to return, because it frees the database's locks.
+func TestACancellationBeforeTheCommitRollsBack(t *testing.T) {
+	withLock(t, func(t *testing.T, lock holdfast.Lock) {
+		server := new(fakeServer)
+		request, disconnect := context.WithCancel(t.Context())
+		err := server.transact(request, lock, func() {
+			disconnect()
+			server.wantRollback(t)
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want Canceled", err)
+		}
+	})
+}
+
+func TestALossBeforeTheCommitRollsBack(t *testing.T) {
+	withLock(t, func(t *testing.T, lock holdfast.Lock) {
+		server := new(fakeServer)
+		err := server.transact(t.Context(), lock, func() { holdfasttest.Lose(t, lock) })
+		if !errors.Is(err, holdfast.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+		server.wantRollback(t)
+	})
+}
+
+// A lateContext never starts the functions of context.AfterFunc. It prolongs the moment
+// in which a context is already done, but has not yet notified its children.
+type lateContext struct{ context.Context }
+
+func (lateContext) Value(any) any                { return nil } // hides the embedded context
+func (lateContext) AfterFunc(func()) func() bool { return func() bool { return true } }
+
+// A lateLock passes a lateContext to its function.
+type lateLock struct{ baseLock }
+
+type baseLock = holdfast.Lock
+
+func (l lateLock) Do(ctx context.Context, fn func(context.Context) error, opts ...holdfast.AcquireOption) error {
+	return l.baseLock.Do(ctx, func(ctx context.Context) error { return fn(lateContext{ctx}) }, opts...)
+}
+
+func TestACancellationThatHasNotPropagatedRollsBack(t *testing.T) {
+	withLock(t, func(t *testing.T, lock holdfast.Lock) {
+		server := new(fakeServer)
+		request, disconnect := context.WithCancel(t.Context())
+		if err := server.transact(request, lateLock{lock}, disconnect); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want Canceled", err)
+		}
+		server.wantRollback(t)
+	})
+}
+
+// The timeout starts after the work. Its error is not that of a context, which a caller
+// would take for a rollback.
+func TestTheCommitHasATimeoutOfItsOwn(t *testing.T) {
+	withLock(t, func(t *testing.T, lock holdfast.Lock) {
+		server := &fakeServer{commitTime: time.Hour}
+		var commitStart time.Time
+		err := server.transact(t.Context(), lock, func() {
+			time.Sleep(time.Minute)
+			commitStart = time.Now()
+		})
+		if got, want := time.Since(commitStart), 10*time.Second; got != want {
+			t.Errorf("got a result %v after the work, want %v", got, want)
+		}
+		const want = "may still take effect"
+		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want %q and no match for Canceled", err, want)
+		}
+	})
+}
