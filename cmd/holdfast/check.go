@@ -27,6 +27,8 @@ permissions that this user needs for a lock type. Prints one problem per line.
 With --recovery-delay or --replica-acks, it also verifies what they require, and
 starts the delay that follows first use. Pass the same values and --prefix as
 your clients. Without them, it recommends values for the replicas that it finds.
+If it can read down-after-milliseconds (Sentinel) or cluster-node-timeout, it
+also recommends a lease that survives a failover.
 
 Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 		Example: `  holdfast check --kind fair
@@ -50,9 +52,7 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 				err = client.Check(ctx)
 				if err == nil {
 					fmt.Fprintln(o.stderr, warnings.summary())
-					if failover == (failoverFlags{}) {
-						fmt.Fprint(o.stderr, "\n", readTopology(ctx, conn.rdb).advice())
-					}
+					printAdvice(ctx, conn, failover, lease)
 				}
 				var findings holdfast.Findings
 				if !errors.As(err, &findings) {
@@ -71,6 +71,22 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 		"verify that clients can use this recovery delay, and start it",
 		"verify that `N` replicas of every master acknowledge writes")
 	return cmd
+}
+
+// printAdvice recommends settings for clients that have this lease and these flags.
+func printAdvice(ctx context.Context, conn *redisConn, flags failoverFlags, lease time.Duration) {
+	var replicas topology
+	if flags == (failoverFlags{}) {
+		replicas = readTopology(ctx, conn.rdb) // first, so that it gets all of --timeout
+	}
+	timeout := readFailureTimeout(ctx, conn)
+	lease = max(lease, timeout.minLease())
+	if flags == (failoverFlags{}) {
+		fmt.Fprint(conn.stderr, "\n", replicas.advice(lease))
+	}
+	if len(timeout.ms) > 0 {
+		fmt.Fprint(conn.stderr, "\n", timeout.advice(lease, flags.recoveryDelay))
+	}
 }
 
 // checkKinds are the lock types whose ACL permissions check can verify.

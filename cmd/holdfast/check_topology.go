@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -83,15 +84,16 @@ func (t topology) String() string {
 	return fmt.Sprintf("%d shards with %s each", len(t), replicas)
 }
 
-// advice recommends settings that preserve mutual exclusion on this topology.
-func (t topology) advice() string {
+// advice recommends settings that preserve mutual exclusion on this topology, for
+// clients with this lease.
+func (t topology) advice(lease time.Duration) string {
 	const guide = "The delay must cover every client's longest lease; see docs/failover.md.\n"
 	if len(t) == 0 {
 		return "Cannot count replicas without INFO, which --recovery-delay also needs.\n" +
 			"To preserve mutual exclusion across restarts and failovers, see docs/failover.md.\n"
 	}
 	acks, fewest := t.majorityAcks(), slices.Min(t)
-	settings := fmt.Sprintf("--recovery-delay %v", defaultLease)
+	settings := fmt.Sprintf("--recovery-delay %v", lease)
 	events, caveat := "restarts and failovers", ""
 	switch {
 	case acks == 0:

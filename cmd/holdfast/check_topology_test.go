@@ -29,7 +29,7 @@ func TestCheckAdviceDependsOnTheNumberOfReplicas(t *testing.T) {
 		{topology{1, 0, 1}, []string{delay + "\nA split brain", "at least 1 replica in every shard"}},
 		{topology{1, 3}, []string{delay + "\nA split brain", "at least 2 replicas in every shard"}},
 	} {
-		got := c.replicas.advice()
+		got := c.replicas.advice(defaultLease)
 		for _, part := range append(c.parts, "docs/failover.md") {
 			if !strings.Contains(got, part) {
 				t.Errorf("%v: got\n%swant %q in it", []int(c.replicas), got, part)

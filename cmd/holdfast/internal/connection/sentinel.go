@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"sync"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -21,6 +22,31 @@ func explainUnknownMaster(raw string, err error) error {
 	parsed, _ := parseURL(raw) // Dial has checked it
 	u, _ := url.Parse(parsed)
 	return fmt.Errorf("%w %q; check master_name in the URL", errUnknownMaster, u.Query().Get("master_name"))
+}
+
+// ForEachSentinel calls fn concurrently for the URL's sentinels that passed the probe, with
+// the master's name, and waits for the calls. It does nothing for another kind of URL.
+func (s *Server) ForEachSentinel(fn func(sentinel *redis.SentinelClient, master string)) {
+	parsed, _ := parseURL(s.URL) // the probe has checked it
+	o, err := redis.ParseFailoverURL(parsed)
+	if err != nil || o.MasterName == "" {
+		return
+	}
+	if s.addrs != nil {
+		o.SentinelAddrs = s.addrs
+	}
+	var wg sync.WaitGroup
+	for _, addr := range o.SentinelAddrs {
+		wg.Go(func() {
+			sentinel := redis.NewSentinelClient(&redis.Options{
+				Addr: addr, Username: o.SentinelUsername, Password: o.SentinelPassword,
+				TLSConfig: o.TLSConfig, DisableIdentity: true, MaxRetries: -1, DialerRetries: 1,
+			})
+			defer sentinel.Close()
+			fn(sentinel, o.MasterName)
+		})
+	}
+	wg.Wait()
 }
 
 // retrySentinelLogin handles a failed connection to a Sentinel URL. go-redis sends the

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// A failureTimeout is how long a master must be unresponsive before a failover starts.
+type failureTimeout struct {
+	setting string
+	ms      []int64 // the values that the nodes reported; empty if unknown
+}
+
+// failureTimeoutLimit bounds the time that a hung node adds to check.
+const failureTimeoutLimit = time.Second
+
+// readFailureTimeout queries the sentinels or the cluster's nodes. It ignores errors,
+// because locks do not need these commands.
+func readFailureTimeout(ctx context.Context, conn *redisConn) failureTimeout {
+	ctx, cancel := context.WithTimeout(ctx, failureTimeoutLimit)
+	defer cancel()
+	cluster, isCluster := conn.rdb.(*redis.ClusterClient)
+	setting := "down-after-milliseconds"
+	if isCluster {
+		setting = "cluster-node-timeout"
+	}
+	var (
+		mu    sync.Mutex
+		found []int64
+	)
+	record := func(reply map[string]string) bool {
+		ms, err := strconv.ParseInt(reply[setting], 10, 64)
+		if err != nil || ms < 0 {
+			return false
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		found = append(found, ms)
+		return true
+	}
+	_, _ = connection.RunUntilDone(ctx, conn.label, func() (struct{}, error) {
+		if !isCluster {
+			conn.probed.ForEachSentinel(func(sentinel *redis.SentinelClient, master string) {
+				record(sentinel.Master(ctx, master).Val())
+			})
+			return struct{}{}, nil
+		}
+		// One master goes first, so that a refusal costs one request and one ACL LOG entry.
+		master, err := cluster.MasterForKey(ctx, "any key")
+		if err == nil && record(master.ConfigGet(ctx, setting).Val()) {
+			err = cluster.ForEachShard(ctx, func(ctx context.Context, node *redis.Client) error {
+				record(node.ConfigGet(ctx, setting).Val())
+				return nil
+			})
+		}
+		return struct{}{}, err
+	})
+	mu.Lock()
+	defer mu.Unlock()
+	return failureTimeout{setting, slices.Clone(found)}
+}
+
+// minLease returns the lease that survives a failover, in whole seconds, or 0 if it is
+// unknown or longer than New accepts. A hold survives an outage of almost two thirds of
+// its lease, which leaves about twice the timeout plus 5 s for the failover.
+func (f failureTimeout) minLease() time.Duration {
+	const factor, extra = 3, 10 * time.Second
+	if len(f.ms) == 0 || slices.Max(f.ms) > (locking.MaxDuration-extra).Milliseconds()/factor {
+		return 0
+	}
+	lease := factor*time.Duration(slices.Max(f.ms))*time.Millisecond + extra
+	return (lease + time.Second - 1).Truncate(time.Second)
+}
+
+// advice describes a known timeout, and recommends lease with a delay that covers it.
+// delay is the value of --recovery-delay. The text avoids the words "recovery delay", by
+// which a script can recognize that the delay has not ended.
+func (f failureTimeout) advice(lease, delay time.Duration) string {
+	lowest, highest := slices.Min(f.ms), slices.Max(f.ms)
+	text := fmt.Sprintf("%s is %d.\n", f.setting, highest)
+	if lowest < highest {
+		text = fmt.Sprintf("%s is %d to %d, depending on the node.\n", f.setting, lowest, highest)
+	}
+	if f.minLease() == 0 {
+		return text + "No lease survives such a slow failover; see docs/deployments.md.\n"
+	}
+	text += fmt.Sprintf("A hold needs a lease of at least %v to survive a failover. With holdfast run, use:\n"+
+		"  --lease %v --recovery-delay %v\n"+
+		"In Go, these are WithWatchdogTimeout and WithRecoveryDelay.\n", f.minLease(), lease, max(lease, delay))
+	if delay != 0 && delay < lease {
+		text += fmt.Sprintf("The given delay of %v is too short for that lease.\n", delay)
+	}
+	if lease > defaultLease {
+		text += "Each failover pauses new locks for the delay. To shorten both, lower the setting;\n" +
+			"see docs/deployments.md.\n"
+	}
+	return text
+}
