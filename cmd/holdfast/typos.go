@@ -116,8 +116,8 @@ func (l commandLine) checkValue(i int) error {
 		return fmt.Errorf(`write --%s=VALUE without spaces around "="`, f.Name)
 	case isDuration(f.Flag):
 		return l.checkDuration(f, i)
-	case f.Name == "redis" && strings.HasSuffix(f.value, ",") && l.canSpare(1):
-		return errors.New("write the hosts of --redis without spaces, as in a:7000,b:7000")
+	case f.Name == "redis" && (strings.HasSuffix(f.value, ",") || strings.HasPrefix(word, ",")) && l.canSpare(1):
+		return errors.New("write the hosts of --redis without spaces or a trailing comma, as in a:7000,b:7000")
 	case f.Name == "redis" && isBareNumber(word) && (followsName || word == "6379" && l.canSpare(1)):
 		return fmt.Errorf("%s is not part of --redis; write --redis host:port/database", quotedWord(word))
 	case f.Name == "value" && followsName:

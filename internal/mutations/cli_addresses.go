@@ -1,6 +1,7 @@
 package mutations
 
-// Hung addresses in --redis. A read timeout would hide that a command waits for one.
+// Hung addresses and stray commas in --redis. A read timeout would hide that a command
+// waits for a hung address.
 var cliAddresses = []Mutation{
 	mutate("cli: the client keeps a hung sentinel", "TestSentinelAddresses/one_hangs",
 		"cmd/holdfast/options.go", "s.Dial()", "connection.Dial(s.URL, s.Cluster)"),
@@ -8,4 +9,8 @@ var cliAddresses = []Mutation{
 		"cmd/holdfast/internal/connection/addresses.go", "defer time.AfterFunc(stragglerTimeout, cancel).Stop()", ""),
 	mutate("cli: the probe waits for every master", "TestProbeNeedsOnlyOneMaster",
 		"cmd/holdfast/internal/connection/addresses.go", "report(nil)", ""),
+	mutate("cli: a list of one host is never a cluster without INFO", "TestAClusterNodeMayEndInAComma",
+		"cmd/holdfast/internal/connection/connection.go", "hasHostComma(s.URL) &&", "false &&"),
+	mutate("cli: a master's name always loses its comma", "TestASentinelURLMayEndInAComma",
+		"cmd/holdfast/internal/connection/connection.go", "if missing && ", "if (missing || err == nil) && "),
 }

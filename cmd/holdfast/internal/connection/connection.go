@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"regexp"
 	"strings"
@@ -29,7 +30,7 @@ type Server struct {
 	Label   string // for messages; it contains no password
 
 	UsesEnvPassword bool // the password in URL is from $REDISCLI_AUTH
-	NeedsProbe      bool // only the probe revealed a cluster, or how to log in through Sentinel
+	NeedsProbe      bool // only the probe revealed a cluster, or corrected the URL
 
 	// Database is the run ID and the database number, if the server reports the former.
 	// Cloned servers and proxies may share it. It is empty for a cluster.
@@ -51,8 +52,20 @@ func Probe(ctx context.Context, url string, cluster bool) (*Server, error) {
 
 // probe logs in to target, and returns when ctx is done at the latest.
 func probe(ctx context.Context, target Server) (*Server, error) {
-	return RunUntilDone(ctx, Redact(target.URL), func() (*Server, error) { return logIn(ctx, target) })
+	return RunUntilDone(ctx, Redact(target.URL), func() (*Server, error) {
+		s, err := logIn(ctx, target)
+		// A master's name or a socket's path can end in a comma, so the comma is dropped
+		// only if there is no such master or socket.
+		missing := errors.Is(err, errUnknownMaster) || errors.Is(err, fs.ErrNotExist)
+		if missing && commaAfterName.MatchString(withScheme(target.URL)) {
+			target.URL, target.NeedsProbe = trimCommas(target.URL), true
+			return logIn(ctx, target)
+		}
+		return s, err
+	})
 }
+
+var commaAfterName = regexp.MustCompile(`(^unix://[^?]*|[?&]master_name=[^&]*),$`)
 
 // findServer probes the URL. For a Sentinel URL it also tries other ways to log in.
 func findServer(ctx context.Context, target Server) (*Server, error) {
@@ -103,7 +116,8 @@ func (s *Server) dialWatched(ctx context.Context) (redis.UniversalClient, error)
 var runIDField = regexp.MustCompile(`(?m)^run_id:(\w+)`)
 
 // readInfo detects whether the server is a cluster node. If Redis refuses INFO, it
-// assumes a single server; --cluster exists for that case.
+// assumes a single server; --cluster exists for that case. A list of one host ("a:7000,")
+// may be either, and is a cluster if the server has a slot map.
 func (s *Server) readInfo(ctx context.Context, rdb *redis.Client) error {
 	if err := rdb.Ping(ctx).Err(); err != nil {
 		return err
@@ -115,7 +129,8 @@ func (s *Server) readInfo(ctx context.Context, rdb *redis.Client) error {
 		return err
 	case strings.Contains(text, "sentinel_masters:"):
 		return errors.New("the server is a Sentinel; add ?master_name=NAME to the URL")
-	case strings.Contains(text, "cluster_enabled:1"):
+	case strings.Contains(text, "cluster_enabled:1"),
+		hasHostComma(s.URL) && rdb.Do(ctx, "CLUSTER", "SLOTS").Err() == nil:
 		s.Cluster, s.NeedsProbe = true, true
 	case id != nil:
 		s.Database = fmt.Sprint(id[1], "/", rdb.Options().DB)

@@ -17,7 +17,7 @@ import (
 func withScheme(raw string) string {
 	raw = strings.TrimSpace(raw) // a mounted secret ends with a newline
 	if scheme, rest, ok := strings.Cut(raw, "://"); ok {
-		return strings.Replace(strings.ToLower(scheme), "valkey", "redis", 1) + "://" + rest
+		return strings.Replace(strings.ToLower(trimCommas(scheme)), "valkey", "redis", 1) + "://" + rest
 	}
 	if strings.HasPrefix(raw, "/") {
 		return "unix://" + raw
@@ -40,7 +40,12 @@ func parseURL(raw string) (string, error) {
 	if strings.ContainsAny(before, "/?#") {
 		return "", errors.New(`a "/", "?", "#" or "@" in a user name or password must be written as %2F, %3F, %23 or %40`)
 	}
-	first, others, _ := strings.Cut(hosts, ",")
+	first, others := hosts, listHosts(hosts)
+	if len(others) > 0 {
+		first, others = others[0], others[1:]
+	} else if strings.Contains(hosts, ",") {
+		return "", errors.New("it has commas but no host")
+	}
 	u, err := url.Parse(scheme + "://" + before + first + after)
 	if err != nil {
 		return "", errors.New("expected the form redis://user:password@host:port/0")
@@ -49,9 +54,10 @@ func parseURL(raw string) (string, error) {
 	if err != nil {
 		return "", errors.New(`its parameters must be percent-encoded and separated by "&"`)
 	}
-	if others != "" {
-		query["addr"] = append(query["addr"], strings.Split(others, ",")...)
+	for i, addr := range query["addr"] {
+		query["addr"][i] = trimCommas(addr)
 	}
+	query["addr"] = append(query["addr"], others...)
 	if err := checkAddress(u, query); err != nil {
 		return "", err
 	}
@@ -60,6 +66,19 @@ func parseURL(raw string) (string, error) {
 	}
 	u.RawQuery = query.Encode()
 	return u.String(), nil
+}
+
+// trimCommas removes the commas and spaces that remain around an item copied from a list.
+func trimCommas(text string) string { return strings.Trim(text, ", \t\r\n") }
+
+// listHosts splits the hosts of a URL at commas, and omits spaces and empty items.
+func listHosts(hosts string) (list []string) {
+	for host := range strings.SplitSeq(hosts, ",") {
+		if host = strings.TrimSpace(host); host != "" {
+			list = append(list, host)
+		}
+	}
+	return list
 }
 
 func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
@@ -89,12 +108,15 @@ func checkAddress(u *url.URL, query url.Values) error {
 // database 0 for a negative or empty number, and the last of several.
 func normalizeDatabase(u *url.URL, query url.Values) error {
 	given := query["db"]
-	if path := strings.Trim(u.Path, "/"); path != "" && u.Scheme != "unix" {
-		given, u.Path = append(given, path), "/"
+	if u.Path != "" && u.Scheme != "unix" {
+		if path := strings.Trim(trimCommas(u.Path), "/"); path != "" {
+			given = append(given, path)
+		}
+		u.Path = "/"
 	}
 	db := 0
 	for i, text := range given {
-		n, err := strconv.Atoi(text)
+		n, err := strconv.Atoi(trimCommas(text))
 		if err != nil || n < 0 {
 			return errors.New("its database must be a number, 0 or greater")
 		}
@@ -119,7 +141,8 @@ func hasParameter(raw, name string) bool {
 func LacksHost(raw string) bool {
 	scheme, rest, _ := strings.Cut(withScheme(raw), "://")
 	_, hosts, _ := splitHosts(rest)
-	return scheme != "unix" && (hosts == "" || hosts[0] == ':' || hosts[0] == ',')
+	list := listHosts(hosts)
+	return scheme != "unix" && (len(list) == 0 || list[0][0] == ':')
 }
 
 // splitHosts cuts what follows the scheme into the part up to the last "@", the hosts,
@@ -141,7 +164,14 @@ func isCluster(raw string) bool { return hasSeveralHosts(raw) && !isSentinel(raw
 func hasSeveralHosts(raw string) bool {
 	_, rest, _ := strings.Cut(withScheme(raw), "://")
 	_, hosts, after := splitHosts(rest)
-	return strings.Contains(hosts, ",") || hasParameter(after, "addr")
+	return len(listHosts(hosts)) > 1 || hasParameter(after, "addr")
+}
+
+// hasHostComma reports whether the hosts of a URL contain a comma, even a stray one.
+func hasHostComma(raw string) bool {
+	_, rest, _ := strings.Cut(withScheme(raw), "://")
+	_, hosts, _ := splitHosts(rest)
+	return strings.Contains(hosts, ",")
 }
 
 // Redact removes everything from a URL that could be a secret: the part before the last
@@ -160,7 +190,7 @@ func Redact(raw string) string {
 	if setting, _, ok := strings.Cut(hosts, "="); ok { // host,password=secret, as in .NET
 		hosts, after = setting+"=***", ""
 	}
-	if colon := strings.LastIndexByte(hosts, ':'); colon >= 0 && strings.Trim(hosts[colon+1:], "0123456789]") != "" {
+	if colon := strings.LastIndexByte(hosts, ':'); colon >= 0 && strings.Trim(trimCommas(hosts[colon+1:]), "0123456789]") != "" {
 		hosts = hosts[:colon+1] + "***"
 	}
 	if end := strings.IndexAny(after, "?#"); end >= 0 {

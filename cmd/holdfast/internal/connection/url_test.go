@@ -24,6 +24,8 @@ func TestURLsAreRedacted(t *testing.T) {
 		"redis://[::1]:6379":                      "redis://[::1]:6379",
 		"me:secret@localhost":                     "***@localhost",
 		"localhost:6379":                          "localhost:6379",
+		"a:1, b:2 ,":                              "a:1, b:2 ,",
+		"redis://me:secret,":                      "redis://me:***",
 		"unix://me:secret@/run/redis.sock?db=1":   "unix://***@/run/redis.sock",
 		"redis://:%zzsecret@localhost":            "redis://***@localhost",
 		"redis://:secret@local host:6379":         "redis://***@local host:6379",
