@@ -35,7 +35,7 @@ import (
 )
 
 const (
-	requestTimeout  = 3 * time.Second // also bounds a graceful shutdown
+	requestTimeout  = 3 * time.Second
 	forwardedHeader = "Forwarded-To-Leader"
 )
 
@@ -61,7 +61,8 @@ func main() {
 	s := &service{transport: &http.Transport{IdleConnTimeout: 30 * time.Second}}
 	s.work = func(w http.ResponseWriter, r *http.Request) {
 		// Your handler goes here. When r.Context() is canceled, it must stop and respond
-		// with an error, because another process may be the leader.
+		// with an error, because another process may be the leader. Give a write
+		// context.WithoutCancel and its own timeout, so that it ends before a handover.
 		fmt.Fprintln(w, "served by", address)
 	}
 	if err := s.run(ctx, lock, listener); err != nil {
@@ -94,6 +95,7 @@ type service struct {
 func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.Listener) error {
 	running, stop := context.WithCancelCause(ctx)
 	server := &http.Server{Handler: s, ReadTimeout: requestTimeout, IdleTimeout: time.Minute}
+	server.WriteTimeout = 15 * time.Second // limits how long a slow client delays a shutdown
 	drained := make(chan struct{})
 	lead := func(_ context.Context, hold holdfast.Hold) error {
 		s.hold.Store(&hold)
@@ -110,11 +112,8 @@ func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.List
 	tasks.Go(func() { stop(server.Serve(listener)) })
 	<-running.Done()
 
-	grace, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	defer cancel()
-	if server.Shutdown(grace) != nil {
-		_ = server.Close()
-	}
+	// Wait for every handler, or its write could take effect under the next leader.
+	_ = server.Shutdown(context.Background())
 	close(drained) // Lead releases the lock, so the next leader does not wait for the lease
 	tasks.Wait()
 	if ctx.Err() != nil {

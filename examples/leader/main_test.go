@@ -191,6 +191,25 @@ func TestShutdownFinishesRequestsAndThenHandsOver(t *testing.T) {
 	})
 }
 
+// A write that is detached from its request can outlast the request's timeout.
+func TestShutdownKeepsTheLockUntilASlowWriteHasReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var leader *instance
+		written := make(chan struct{})
+		leader = start(t, holdfasttest.NewClient(t), func(context.Context) error {
+			defer close(written)
+			leader.shutdown()
+			time.Sleep(2 * requestTimeout)
+			if err := (*leader.hold.Load()).Err(); err != nil {
+				t.Errorf("the hold during the write: got %v, want nil", err)
+			}
+			return nil
+		})
+		wantStatus(t, follower(leader.transport), 502)
+		<-written
+	})
+}
+
 func TestAnErrorFromObserveEndsTheService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// Lead accepts a multi lock, but Observe does not.

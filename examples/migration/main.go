@@ -42,11 +42,12 @@ func migrate(ctx context.Context, rdb redis.UniversalClient) error {
 		if err != nil || n == steps {
 			return err
 		}
-		select {
-		case <-time.After(100 * time.Millisecond): // the step, which must be idempotent
-		case <-ctx.Done():
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+		// Give the step context.WithoutCancel(ctx) and its own timeout. A write that a
+		// signal interrupts could take effect after the next holder's steps.
+		time.Sleep(100 * time.Millisecond) // the step, which must be idempotent
 		// The journal is a set, so recording a step twice is harmless.
 		if err := rdb.SAdd(context.WithoutCancel(ctx), journal, n+1).Err(); err != nil {
 			return err
