@@ -155,6 +155,31 @@ func TestCertmagicIssuesEachCertificateOnce(t *testing.T) {
 	}
 }
 
+// A remoteStorage stands in for a database, whose writes a context can interrupt.
+type remoteStorage struct{ certmagic.Storage }
+
+func (s remoteStorage) Store(ctx context.Context, key string, _ []byte) error {
+	return s.Delete(ctx, key)
+}
+
+func (remoteStorage) Delete(ctx context.Context, _ string) error {
+	if _, ok := ctx.Deadline(); !ok {
+		return errors.New("the write has no timeout")
+	}
+	return ctx.Err()
+}
+
+func TestCertmagicWritesHaveATimeoutAndIgnoreACancellation(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	cancel()
+	storage := Certificates{Storage: remoteStorage{}}
+	for _, ctx := range []context.Context{ctx, t.Context()} {
+		if err := errors.Join(storage.Store(ctx, "key", nil), storage.Delete(ctx, "key")); err != nil {
+			t.Errorf("got %v, want nil", err)
+		}
+	}
+}
+
 // migrations are steps that fail if they are applied twice.
 var migrations = fstest.MapFS{
 	"1_a.up.sql": {Data: []byte("CREATE TABLE a (id INTEGER);")},
@@ -218,7 +243,7 @@ func TestGooseAppliesEachMigrationOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		all.Go(func() {
-			results, err := provider.Up(t.Context())
+			results, err := provider.Up(context.WithoutCancel(t.Context()))
 			if err != nil {
 				t.Error(err)
 			}

@@ -2,6 +2,7 @@ package adapters
 
 import (
 	"context"
+	"time"
 
 	"github.com/caddyserver/certmagic"
 
@@ -27,4 +28,22 @@ func (c Certificates) TryLock(ctx context.Context, name string) (bool, error) {
 // Unlock releases a lock acquired by Lock or TryLock.
 func (c Certificates) Unlock(ctx context.Context, name string) error {
 	return c.Locks.Unlock(ctx, "lock:"+name)
+}
+
+// writeTimeout replaces the caller's cancellation for a write. certmagic unlocks when a
+// write returns, and an interrupted one could still take effect under the next holder.
+const writeTimeout = time.Minute
+
+// Store writes the key, even if ctx is canceled.
+func (c Certificates) Store(ctx context.Context, key string, value []byte) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
+	defer cancel()
+	return c.Storage.Store(ctx, key, value)
+}
+
+// Delete deletes the key, even if ctx is canceled.
+func (c Certificates) Delete(ctx context.Context, key string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
+	defer cancel()
+	return c.Storage.Delete(ctx, key)
 }

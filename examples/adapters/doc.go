@@ -9,4 +9,6 @@
 //     later would never be released.
 //   - Avoid "d.hold, err = lock.Lock(ctx)". A failure sets the field to nil, and the next
 //     Unlock panics.
+//   - If the library unlocks after a canceled write, detach that write from its context, as
+//     [Certificates.Store] does. Otherwise it can take effect under the next holder.
 package adapters

@@ -14,6 +14,9 @@ import (
 // Jobs is a gocron.Locker that lets only one of several schedulers execute each run of a
 // job. MaxSkew must exceed the schedulers' clock skew and be shorter than the interval
 // between runs.
+//
+// gocron cancels a job's context at shutdown, and unlocks when the job returns. Give the
+// job's writes context.WithoutCancel and their own timeout, so that they end before that.
 type Jobs struct {
 	Client  *holdfast.Client
 	MaxSkew time.Duration

@@ -8,6 +8,10 @@ import (
 )
 
 // Goose is a lock.Locker for goose.WithLocker.
+//
+// Call the provider with context.WithoutCancel, as in
+// provider.Up(context.WithoutCancel(ctx)). goose unlocks after a canceled commit, which can
+// still take effect while the next process applies the same migration.
 type Goose struct {
 	Locks *holdfast.NamedLocks
 	Name  string // one lock name per database, such as "lock:migrations"
