@@ -3,9 +3,6 @@ package examples_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
-	"net/http"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -33,34 +30,6 @@ func readmeTryLock(ctx context.Context, lock holdfast.Lock, work task) error {
 func updateOrder(ctx context.Context, client *holdfast.Client, id string, update task) error {
 	order := client.RLock("lock:orders:" + id)
 	return order.Do(ctx, update, holdfast.WithWait(2*time.Second))
-}
-
-func ship(w http.ResponseWriter, r *http.Request, order holdfast.Lock, work func(context.Context) error) {
-	hold, err := order.TryLock(r.Context(), 2*time.Second, 10*time.Second) // wait, lease
-	switch {
-	case errors.Is(err, holdfast.ErrNotAcquired):
-		http.Error(w, "the order is busy", http.StatusConflict)
-		return
-	case err != nil: // usually ErrUnavailable; the work did not start
-		log.Print(err)
-		http.Error(w, "try again later", http.StatusServiceUnavailable)
-		return
-	}
-	ctx := context.WithoutCancel(r.Context()) // finish even if the customer disconnects
-	defer hold.Unlock(ctx)                    // in case work panics
-
-	err = work(hold.Context(ctx))
-	if unlockErr := hold.Unlock(ctx); errors.Is(unlockErr, holdfast.ErrLost) {
-		err = errors.Join(err, unlockErr) // for example, the lease expired
-	} else if unlockErr != nil {
-		log.Print(unlockErr) // not a failure of the work; the client retries the release
-	}
-	if err != nil {
-		log.Print(err)
-		http.Error(w, "check the order before you retry", http.StatusInternalServerError)
-		return
-	}
-	fmt.Fprintln(w, "shipped")
 }
 
 func printInTurn(ctx context.Context, client *holdfast.Client, printJob task) error {

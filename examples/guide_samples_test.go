@@ -3,9 +3,8 @@ package examples_test
 import (
 	"context"
 	"errors"
+	"io"
 	"log"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// expiredLease is how both TryLock samples must report that the work took too long.
+// expiredLease is how the TryLock sample must report that the work took too long.
 const expiredLease = "holdfast: hold lost: its fixed lease of 10s expired"
 
 // guideSamples returns the samples that have the results of Do, by name.
@@ -84,12 +83,11 @@ func untilCanceled(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// captureLog collects the standard log until the test ends, which must not be parallel.
-func captureLog(t *testing.T) *strings.Builder {
-	logged, previous := new(strings.Builder), log.Writer()
-	log.SetOutput(logged)
+// discardLog silences the standard log until the test ends, which must not be parallel.
+func discardLog(t *testing.T) {
+	previous := log.Writer()
+	log.SetOutput(io.Discard)
 	t.Cleanup(func() { log.SetOutput(previous) })
-	return logged
 }
 
 func TestGuideSamplesHaveTheResultsOfDo(t *testing.T) {
@@ -119,75 +117,31 @@ func TestGuideSamplesHaveTheResultsOfDo(t *testing.T) {
 	}
 }
 
-func shipStatus(ctx context.Context, order holdfast.Lock, work task) int {
-	w := httptest.NewRecorder()
-	ship(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil), order, work)
-	return w.Code
-}
-
-func TestTryLockSamplesReportAnExpiredLease(t *testing.T) {
+func TestTryLockSampleReportsAnExpiredLease(t *testing.T) {
 	for name, work := range map[string]task{
 		"the work stops":               untilCanceled,
 		"the work ignores its context": func(context.Context) error { time.Sleep(11 * time.Second); return nil },
 	} {
 		withClient(t, func(t *testing.T, client *holdfast.Client) {
-			order, logged := client.RLock("lock:orders:42"), captureLog(t)
-			err := readmeTryLock(t.Context(), order, work)
+			err := readmeTryLock(t.Context(), client.RLock("lock:orders:42"), work)
 			if !errors.Is(err, holdfast.ErrLost) || !strings.Contains(err.Error(), expiredLease) {
 				t.Errorf("%s: got %v, want %q", name, err, expiredLease)
-			}
-			if got := shipStatus(t.Context(), order, work); got != 500 || !strings.Contains(logged.String(), expiredLease) {
-				t.Errorf("%s: got status %d and log %q, want 500 and %q", name, got, logged, expiredLease)
 			}
 		})
 	}
 }
 
-func TestTryLockSamplesUnlockAfterAPanic(t *testing.T) {
+func TestTryLockSampleUnlocksAfterAPanic(t *testing.T) {
 	order := holdfasttest.NewClient(t).RLock("lock:orders:42")
-	work := func(context.Context) error { panic("bug") }
-	for name, run := range map[string]func(){
-		"README":  func() { _ = readmeTryLock(t.Context(), order, work) },
-		"handler": func() { shipStatus(t.Context(), order, work) },
-	} {
-		func() {
-			defer func() {
-				if recover() == nil {
-					t.Errorf("%s: got no panic, want that of the work", name)
-				}
-			}()
-			run()
-		}()
+	defer func() {
+		if recover() == nil {
+			t.Error("got no panic, want that of the work")
+		}
 		if locked, err := order.IsLocked(t.Context()); locked || err != nil {
-			t.Errorf("%s: IsLocked: got %v, %v, want false", name, locked, err)
+			t.Errorf("IsLocked: got %v, %v, want false", locked, err)
 		}
-	}
-}
-
-func TestTryLockHandlerInvitesARetryOnlyIfTheWorkDidNotStart(t *testing.T) {
-	captureLog(t)
-	want := map[outage.Time]int{
-		outage.Never: 200, outage.Before: 503, outage.Briefly: 200, outage.During: 500, outage.After: 200,
-	}
-	outage.Run(t, func(t *testing.T, when outage.Time, s *outage.Scenario) {
-		if got := shipStatus(t.Context(), s.Client.RLock("lock:orders:42"), s.Work); got != want[when] {
-			t.Errorf("got status %d, want %d", got, want[when])
-		}
-	})
-	withClient(t, func(t *testing.T, client *holdfast.Client) {
-		order := client.RLock("lock:orders:42")
-		if got := shipStatus(t.Context(), order, func(context.Context) error { return holdfast.ErrNotAcquired }); got != 500 {
-			t.Errorf("a busy nested lock: got status %d, want 500", got)
-		}
-		request, disconnect := context.WithCancel(t.Context())
-		if got := shipStatus(request, order, func(ctx context.Context) error { disconnect(); return ctx.Err() }); got != 200 {
-			t.Errorf("a customer who disconnects: got status %d, want 200", got)
-		}
-		holdfasttest.Busy(t, order)
-		if got := shipStatus(t.Context(), order, mustNotRun(t)); got != 409 {
-			t.Errorf("a busy order: got status %d, want 409", got)
-		}
-	})
+	}()
+	_ = readmeTryLock(t.Context(), order, func(context.Context) error { panic("bug") })
 }
 
 func TestFairLockSampleServesProcessesInOrder(t *testing.T) {
@@ -381,7 +335,7 @@ func TestRetryableLockSampleStopsWithItsPolicy(t *testing.T) {
 }
 
 func TestRetrySampleGivesUpWhileRedisIsUnavailable(t *testing.T) {
-	captureLog(t)
+	discardLog(t)
 	server := miniredis.RunT(t)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer rdb.Close()

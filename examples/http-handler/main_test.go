@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/examples/internal/outage"
@@ -60,5 +63,50 @@ func TestPayFinishesAfterTheCustomerDisconnects(t *testing.T) {
 	})
 	if got != 200 {
 		t.Errorf("got status %d, want 200", got)
+	}
+}
+
+func TestPayStopsWaitingWhenTheCustomerDisconnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := holdfasttest.NewClient(t)
+		free := holdfasttest.Busy(t, client.RLock("lock:order"))
+		request, disconnect := context.WithCancel(t.Context())
+		time.AfterFunc(100*time.Millisecond, disconnect)
+		var handler sync.WaitGroup
+		handler.Go(func() {
+			status(request, client, func(context.Context) error {
+				t.Error("got a charge for a customer who left during the wait, want none")
+				return nil
+			})
+		})
+		time.Sleep(200 * time.Millisecond)
+		free()
+		handler.Wait()
+	})
+}
+
+// The status is 500 even if the charge ignores the loss.
+func TestPayCancelsTheChargeWhenTheLockIsLost(t *testing.T) {
+	client := holdfasttest.NewClient(t)
+	got := status(t.Context(), client, func(ctx context.Context) error {
+		holdfasttest.Lose(t, client.RLock("lock:order"))
+		if err := context.Cause(ctx); !errors.Is(err, holdfast.ErrLost) {
+			t.Errorf("the cause of the charge's context: got %v, want ErrLost", err)
+		}
+		return nil
+	})
+	if got != 500 {
+		t.Errorf("got status %d, want 500", got)
+	}
+}
+
+func TestPayUnlocksAfterAPanic(t *testing.T) {
+	client := holdfasttest.NewClient(t)
+	func() {
+		defer func() { _ = recover() }() // as net/http does
+		status(t.Context(), client, func(context.Context) error { panic("bug") })
+	}()
+	if got := status(t.Context(), client, func(context.Context) error { return nil }); got != 200 {
+		t.Errorf("the next request: got status %d, want 200", got)
 	}
 }

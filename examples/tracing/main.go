@@ -63,7 +63,8 @@ func newClient(rdb redis.UniversalClient, logger *slog.Logger) (*holdfast.Client
 	return client, err
 }
 
-// newHandler serves "POST /orders/{id}" by running work under the order's lock.
+// newHandler serves "POST /orders/{id}" by running work under the order's lock. A
+// disconnect cancels work, which must therefore detach its writes from the context.
 func newHandler(client *holdfast.Client, work func(context.Context) error) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders/{id}", func(w http.ResponseWriter, r *http.Request) {
