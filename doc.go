@@ -16,6 +16,9 @@
 // A lock's name is a dedicated key in Redis. Never use the key of the data that the lock
 // guards, because data stored under that key is deleted with the lock.
 //
+// Do not let the caller's context interrupt a write, which could then take effect after
+// the release. [locking.Lock.Do] explains how to avoid that.
+//
 // # Locks
 //
 // A [Client] creates locks. These methods all return a [Lock]:

@@ -65,6 +65,9 @@ func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 // Do acquires the lock, calls fn with the hold's context, and unlocks, even if fn panics.
 // fn can pass its context to [Lock.Token]. Do returns the error of [Lock.Lock], or else
 // the error of fn, joined with ErrLost if the hold was lost. See [locking.Lock].
+//
+// A write that ctx interrupts can take effect after the release. [locking.Lock.Do]
+// explains how to avoid that.
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	return l.inner().Do(ctx, fn, opts...)
 }

@@ -71,6 +71,12 @@ type Lock interface {
 	// result of fn, so that completed work is not retried. The client retries the release
 	// in the background, logs a warning and counts it in holdfast.unconfirmed_releases.
 	// To handle that error yourself, use Lock and Hold.Unlock.
+	//
+	// fn's context is canceled if the lock is lost, and also when ctx is done. Do not let
+	// ctx interrupt a write, such as a commit: Do releases the lock when fn returns, and
+	// the write can still take effect while the next holder works. Check the context
+	// first, and then write with context.WithoutCancel and a separate timeout. A write
+	// that exceeds that timeout can still be late.
 	Do(ctx context.Context, fn func(context.Context) error, opts ...AcquireOption) error
 
 	// ForceUnlock releases the lock regardless of its owner and wakes the waiters. It

@@ -70,6 +70,9 @@ func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 //
 // Do returns the error of [Lock.Lock], or else the result of fn, joined with
 // [locking.ErrLost] if the hold was lost. See [locking.Lock.Do] for details.
+//
+// A write that ctx interrupts can take effect after the release. [locking.Lock.Do]
+// explains how to avoid that.
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	return l.group.Do(ctx, fn, opts...)
 }

@@ -56,6 +56,9 @@ func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 // Do returns the error of [Lock.Lock], or else the result of fn, joined with
 // [locking.ErrLost] if the hold was lost. If only the release fails, the client logs that
 // and retries it in the background.
+//
+// A write that ctx interrupts can take effect after the release. [locking.Lock.Do]
+// explains how to avoid that.
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	// Forwarding to the engine's Do would add a frame to every waiter's stack, and to
 	// every search for a call site.

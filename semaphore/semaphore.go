@@ -73,6 +73,9 @@ func (s *Semaphore) TryAcquire(ctx context.Context, n int, wait, lease time.Dura
 // if fn panics. It returns the error of [Semaphore.Acquire], or else the error of fn,
 // joined with ErrLost if the hold was lost. As for a [locking.Lock], a failed release is
 // retried in the background and not returned.
+//
+// A write that ctx interrupts can take effect after the release. [locking.Lock.Do]
+// explains how to avoid that.
 func (s *Semaphore) Do(
 	ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption,
 ) error {
@@ -200,6 +203,9 @@ func (s *PermitSemaphore) TryAcquire(ctx context.Context, n int, wait, lease tim
 // if fn panics. It returns the error of [PermitSemaphore.Acquire], or else the error of
 // fn, joined with ErrLost if the hold was lost. As for a [locking.Lock], a failed release
 // is retried in the background and not returned.
+//
+// A write that ctx interrupts can take effect after the release. [locking.Lock.Do]
+// explains how to avoid that.
 func (s *PermitSemaphore) Do(
 	ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption,
 ) error {
