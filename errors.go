@@ -10,6 +10,11 @@ import (
 //
 // Test for ErrLost first. Do joins it with the error of its function, which is often
 // [context.Canceled] and may come from a nested lock.
+//
+// An error describes its own call. If another call's error is the cause of the context's
+// cancellation, as in an errgroup, the result matches context.Canceled but none of that
+// error's sentinels. Only the unwrapped result of Hold.Err is passed on, because it is the
+// cause with which a hold cancels its contexts.
 var (
 	// ErrLost means that the hold can no longer be trusted. Its lease expired without a
 	// confirmed renewal, or its key was deleted, force-unlocked or taken by another

@@ -319,7 +319,7 @@ func (a *acquisition) waitError(err error) error {
 	switch {
 	case errors.Is(err, locking.ErrLost), errors.Is(err, locking.ErrClosed):
 		return err
-	case errors.Is(context.Cause(a.Wait), locking.ErrClosed):
+	case errors.Is(backend.Cause(a.Wait), locking.ErrClosed):
 		return locking.ErrClosed // whichever member's client was closed
 	case errors.Is(err, locking.ErrNotAcquired):
 		return err

@@ -165,7 +165,7 @@ func (a *acquisition) await(ctx context.Context, m *member, options engine.WaitO
 			return endCall(a.waitError(nil))
 		}
 	}
-	if errors.Is(err, locking.ErrUnavailable) && !errors.Is(context.Cause(a.Wait), locking.ErrClosed) {
+	if errors.Is(err, locking.ErrUnavailable) && !errors.Is(backend.Cause(a.Wait), locking.ErrClosed) {
 		return endCall(err) // already in its final form
 	}
 	return endCall(a.waitError(err))

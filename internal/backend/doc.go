@@ -11,6 +11,7 @@
 //	budget.go        the limit on duplicates
 //	retry.go         backoff and the latest outcome of a call that waits for a lock
 //	errors.go        the error rules: whether to retry, and what callers see
+//	cause.go         what a context's cause adds to an error
 //	publish.go       the choice between PUBLISH, SPUBLISH and both
 //	server.go        the server's name and responsiveness; advice on a wrong client type
 //	failover.go      noticing that the client has moved to a new master

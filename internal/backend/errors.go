@@ -202,13 +202,3 @@ func IsNoReply(err error) bool {
 	return err == nil || errors.Is(err, ErrNoReply) || script.ConnectionLost(err) ||
 		errors.As(err, &network) && network.Timeout()
 }
-
-// ContextError returns ctx's error, together with its cause if that adds information,
-// such as the reason why a hold ended.
-func ContextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if cause == nil || errors.Is(err, cause) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}

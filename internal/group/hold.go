@@ -132,7 +132,7 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 		cause = m.MemberError(cause)
 	}
 	if ended {
-		h.life.Loss = holding.LossOf(cause)
+		cause, h.life.Loss = backend.MarkEndOfGroup(cause), holding.LossOf(cause)
 	}
 	switch {
 	case ended && m.LeftToExpire():

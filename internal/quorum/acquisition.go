@@ -251,7 +251,7 @@ func (a *Acquisition) blockedByErrorReplies(res Result) bool {
 func (a *Acquisition) waitError() error {
 	err := a.lastErr
 	switch {
-	case errors.Is(context.Cause(a.wait), locking.ErrClosed):
+	case errors.Is(backend.Cause(a.wait), locking.ErrClosed):
 		return locking.ErrClosed
 	case a.busy:
 		return a.NameBusyMembers(backend.WithContextError(a.ctx, a.BusyError()))

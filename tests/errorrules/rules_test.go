@@ -194,7 +194,7 @@ type world struct {
 	faulty, direct [3]*holdfast.Client
 	injected       atomic.Pointer[fixture.ErrorReply] // the reply to every script, or nil
 	password       atomic.Value
-	cancel         func() // cancels the context of the calls
+	cancel         func() // cancels the context of the calls, as an errgroup does
 }
 
 func newWorld(t *testing.T, server *redistest.Server) *world {
@@ -267,7 +267,9 @@ func TestEveryCallFollowsTheErrorRules(t *testing.T) {
 			start := time.Now().Add(setUpTime)
 			ctx, cancel := context.WithDeadline(t.Context(), start.Add(cmp.Or(col.deadline, deadline)))
 			defer cancel()
-			w.cancel = cancel
+			ctx, cancelWithCause := context.WithCancelCause(ctx)
+			defer cancelWithCause(nil)
+			w.cancel = func() { cancelWithCause(failureOfAnotherTask()) }
 			begun := make(chan struct{})
 			var calls sync.WaitGroup
 			for _, r := range rows {
