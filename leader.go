@@ -36,7 +36,7 @@ const reelectionDelay = time.Second
 // loss, fn must return promptly, because another process may already be the leader. If
 // only ctx is done, Lead keeps the lock until fn returns. To finish work during a
 // graceful shutdown, use hold.Context(context.WithoutCancel(ctx)), which is canceled only
-// when the hold ends.
+// when the hold ends. A write that ctx interrupts can take effect under the next leader.
 //
 // The election's metrics have the attribute lock.election, so that alerts can ignore its
 // long waits and holds. Only the first term's spans join the trace of ctx.
@@ -57,12 +57,8 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 	case group.IsShared(lock):
 		return fmt.Errorf("lead %q: holdfast: a read lock is not exclusive, so every candidate would lead", abridge.Name(lock.Name()))
 	}
-	logger := group.LoggerOf(lock)
-	if logger == nil { // the application's own Lock, so no Close waits for the messages
-		own := new(relay.Relay)
-		logger = own.Logger(nil)
-		defer own.FlushLogs(context.Background(), 100*time.Millisecond)
-	}
+	logger, queues := group.LoggerOf(lock)
+	defer relay.Settle(queues) // the program may exit without Close
 	// The election may repeat every second for days, so only the first one joins the trace of
 	// ctx. Each later one starts its own.
 	withoutSpan := trace.ContextWithSpanContext(ctx, trace.SpanContext{})

@@ -21,6 +21,14 @@ func (t *Tracer) WithRelay(r *relay.Relay) *Tracer {
 	return &relayed
 }
 
+// Relay returns the argument of [Tracer.WithRelay], or nil.
+func (t *Tracer) Relay() *relay.Relay {
+	if t == nil {
+		return nil
+	}
+	return t.relay
+}
+
 // measureLater queues measure, and reports whether it will run. Without a relay, it runs now.
 func (t *Tracer) measureLater(measure func()) bool {
 	if t.relay == nil {

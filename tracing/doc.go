@@ -82,7 +82,8 @@
 // else goes through a queue: renewals, subscriptions, waits for replicas, quorum failures, and
 // the end of a hold that was lost, has expired or was closed. Such a span keeps its true end
 // time. If a queue has 1,000 entries and is 5 s behind, it drops further spans and durations,
-// but no additions to counters and gauges.
+// but no additions to counters and gauges. A call that reports a loss waits up to 100 ms for
+// the queues.
 //
 // # Panics
 //

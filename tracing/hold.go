@@ -20,6 +20,7 @@ type Hold struct {
 type holdSpan struct {
 	tracer  *Tracer
 	span    trace.Span
+	id      trace.SpanContext // of span; see LogContext
 	lock    subject
 	start   time.Time
 	permits int
@@ -55,6 +56,7 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 		link = a.s.span.SpanContext()
 	}
 	s.span = t.start(ctx, SpanHold, kind, name, owner, link)
+	s.id = s.span.SpanContext()
 	if m := t.metrics; m != nil {
 		lock := m.lockAttrs(s.lock)
 		m.held.Add(s.context(), 1, lock...)
@@ -88,6 +90,15 @@ func (h Hold) SpanContext() trace.SpanContext {
 	}
 	span := h.s.span.SpanContext()
 	return span.WithTraceFlags(span.TraceFlags().WithSampled(span.IsSampled() && h.s.span.IsRecording()))
+}
+
+// LogContext returns the context for a log record about the hold. It identifies the span, if
+// there is one. It does not call the provider, so any goroutine may use it.
+func (h Hold) LogContext() context.Context {
+	if h.s == nil || !h.s.id.IsValid() {
+		return context.Background()
+	}
+	return trace.ContextWithSpanContext(context.Background(), h.s.id)
 }
 
 // End ends the span and records its duration. outcome is [Unlocked], [Lost], [Expired]
@@ -198,7 +209,7 @@ func (s *holdSpan) recordEnd(outcome string, reason LossReason, now time.Time) {
 // context returns the context for measurements. It carries a sampled span, for exemplars,
 // but none of the caller's values, which the hold would otherwise keep in memory.
 func (s *holdSpan) context() context.Context {
-	if !s.span.SpanContext().IsSampled() {
+	if !s.id.IsSampled() {
 		return context.Background()
 	}
 	return trace.ContextWithSpan(context.Background(), s.span)

@@ -63,6 +63,8 @@ type Backend struct {
 	failovers failoverWatch
 	outages   outageLog
 	quorum    quorumHealth
+
+	cancelDelay cancelDelay
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
 	throttles struct{ renewalFailed, releaseFailed, lost, memberLost, readRefused logThrottle }
 

@@ -20,6 +20,7 @@
 //	timeout.go       a timeout whose timer starts on first use; cancelable calls
 //	counter.go       the counter of background operations that Close waits for
 //	log.go           rate-limited warnings
+//	cancel_delay.go  how long a lost hold waits for its warning to be written
 //	mismatch.go      warnings about a stored setting that differs from the program's
 //
 // # Lost replies

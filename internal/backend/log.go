@@ -1,13 +1,18 @@
 package backend
 
 import (
+	"context"
 	"sync"
 	"time"
 )
 
 // Warn logs a warning with the prefix "holdfast: ". It does not wait for the application's
 // logger; see package relay.
-func (b *Backend) Warn(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg, args...) }
+func (b *Backend) Warn(msg string, args ...any) { b.warnContext(context.Background(), msg, args...) }
+
+func (b *Backend) warnContext(ctx context.Context, msg string, args ...any) {
+	b.Logger.WarnContext(ctx, "holdfast: "+msg, args...)
+}
 
 // inform is Warn for the level INFO.
 func (b *Backend) inform(msg string, args ...any) { b.Logger.Info("holdfast: "+msg, args...) }
@@ -23,8 +28,11 @@ func (b *Backend) LogReleaseFailure(lock string, err error) {
 	b.throttles.releaseFailed.log(b, "release not confirmed; retrying in the background", "lock", lock, "error", err)
 }
 
-// LogLost logs that a hold is lost. It is rate-limited.
-func (b *Backend) LogLost(args ...any) { b.throttles.lost.log(b, "hold lost", args...) }
+// LogLost logs that a hold is lost. The handler gets ctx, which must not be the application's.
+// It is rate-limited.
+func (b *Backend) LogLost(ctx context.Context, args ...any) {
+	b.throttles.lost.logContext(ctx, b, "hold lost", args...)
+}
 
 // LogMemberLost logs that a quorum hold has lost a member, but still has a majority. It is
 // rate-limited.
@@ -52,6 +60,7 @@ type logThrottle struct {
 
 // A logRecord is a warning that is deferred until the interval has passed.
 type logRecord struct {
+	ctx     context.Context
 	msg     string
 	args    []any
 	skipped int // earlier records that this one replaced
@@ -60,16 +69,20 @@ type logRecord struct {
 const logInterval = 5 * time.Second
 
 func (t *logThrottle) log(b *Backend, msg string, args ...any) {
+	t.logContext(context.Background(), b, msg, args...)
+}
+
+func (t *logThrottle) logContext(ctx context.Context, b *Backend, msg string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch now := time.Now(); {
 	case t.deferred == nil && !now.Before(t.next):
 		t.next = now.Add(logInterval)
-		b.Warn(msg, args...)
+		b.warnContext(ctx, msg, args...)
 	case t.deferred != nil:
-		t.deferred = &logRecord{msg, args, t.deferred.skipped + 1}
+		t.deferred = &logRecord{ctx, msg, args, t.deferred.skipped + 1}
 	case !t.closed:
-		t.deferred = &logRecord{msg: msg, args: args}
+		t.deferred = &logRecord{ctx: ctx, msg: msg, args: args}
 		t.writing.Add(1)
 		// close stops the timer.
 		t.timer = time.AfterFunc(t.next.Sub(now), func() { t.flush(b) })
@@ -85,7 +98,7 @@ func (t *logThrottle) flush(b *Backend) {
 	if record.skipped > 0 {
 		record.args = append(record.args, "skipped", record.skipped)
 	}
-	b.Warn(record.msg, record.args...)
+	b.warnContext(record.ctx, record.msg, record.args...)
 }
 
 // close logs the deferred record if flush is set, and otherwise drops it. It also waits

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -142,6 +143,9 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	case lost:
 		h.lastLossErr, h.lastLoss = cause, time.Now()
 	}
+	if ended && !h.LeftToExpire() {
+		h.logLoss(cause)
+	}
 	rest, survives := h.members, h.life.Err == nil && !h.releasing
 	h.mu.Unlock()
 	if lost && survives {
@@ -151,9 +155,6 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 		return
 	}
 	_ = h.life.Cause(&h.mu) // cancels the hold's contexts before anything is released
-	if !h.LeftToExpire() {
-		h.logLoss(cause)
-	}
 	reason := holding.Lost
 	switch {
 	case errors.Is(cause, locking.ErrClosed):
@@ -169,8 +170,8 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	h.notifyEnded()
 }
 
-// notifyEnded stops the keeper and then notifies contexts, the tracer and the OnEnd
-// callback that the hold has ended.
+// notifyEnded stops the keeper and then notifies the contexts and the OnEnd callback that
+// the hold has ended.
 func (h *Hold) notifyEnded() {
 	h.mu.Lock()
 	stop := h.stopKeeper
@@ -258,6 +259,7 @@ func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	err := h.ExtendMember(ctx, lease)
 	if err != nil {
 		h.MarkInUse()
+		h.settleIfLost()
 	}
 	return err
 }
@@ -352,6 +354,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		ctx = context.Background()
 	}
 	if !h.life.BeginUnlock(&h.mu) {
+		h.settleIfLost() // Do reports a loss even if its function has unlocked
 		return nil
 	}
 	var span tracing.Release
@@ -359,6 +362,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	defer func() { // also runs if ctx or the tracer panics
 		guard.End()
 		span.End(err)
+		h.settleIfLost()
 	}()
 	h.mu.Lock()
 	isPart := h.isPart
@@ -382,6 +386,7 @@ func (h *Hold) firstBackend() *backend.Backend {
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
 func (h *Hold) LogUnconfirmedRelease(err error) {
 	h.firstBackend().LogReleaseFailure(h.Name(), err)
+	relay.Settle(h.firstBackend().Relay)
 }
 
 func (h *Hold) unlock(ctx context.Context) error {
@@ -426,10 +431,10 @@ func (h *Hold) unlock(ctx context.Context) error {
 		cause, h.life.Loss = locking.ErrLost, holding.LossOf(err)
 	}
 	ended := h.life.End(cause)
-	h.mu.Unlock()
 	if cause == locking.ErrLost {
 		h.logLoss(err)
 	}
+	h.mu.Unlock()
 	if ended {
 		h.notifyEnded()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -71,17 +72,19 @@ func IsShared(l locking.Lock) bool {
 	return single != nil && engine.ResourceOf(single).Sharing == holding.Shared
 }
 
-// LoggerOf returns the logger of l's client or, for a group, of its first member's client. It
-// returns nil if there is no such client.
-func LoggerOf(l locking.Lock) *slog.Logger {
+// LoggerOf returns the logger of l's client or, for a group, of its first member's client,
+// and the relay that it uses. If there is no such client, it returns a new pair.
+func LoggerOf(l locking.Lock) (*slog.Logger, *relay.Relay) {
 	single := Unwrap(l)
 	if g, _ := Of(l); g != nil && len(g.Parts) > 0 {
 		single = Members(g.Parts[0])[0]
 	}
 	if single == nil || engine.EngineOf(single) == nil {
-		return nil
+		own := new(relay.Relay)
+		return own.Logger(nil), own
 	}
-	return engine.EngineOf(single).Backend.Logger
+	b := engine.EngineOf(single).Backend
+	return b.Logger, b.Relay
 }
 
 // Of reports whether l is a multi or quorum lock, and returns its group. The group is nil

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -18,26 +19,41 @@ import (
 // markReturned records that the application receives the hold, which it acquired at site.
 func (h *Hold) markReturned(site callsite.Site) {
 	h.mu.Lock()
+	defer h.mu.Unlock()
 	h.site, h.returned = site, true
-	cause := h.life.Err
-	h.mu.Unlock()
-	if cause != nil && !h.LeftToExpire() {
-		h.logLoss(cause)
+	if !h.LeftToExpire() {
+		h.logLoss(h.life.Err)
 	}
 }
 
 // logLoss logs the end of the hold if it is a loss, at most once. cause names the member.
+// h.mu must be held.
 func (h *Hold) logLoss(cause error) {
 	if !errors.Is(cause, locking.ErrLost) {
 		return
 	}
-	h.mu.Lock()
-	due := h.returned && !h.lossLogged
-	h.lossLogged = h.returned
-	h.mu.Unlock()
-	if due {
-		h.life.Loss.Log(h.firstBackend(), h.Name(), h.owner, h.site.String(), slog.Any("error", cause))
+	if h.returned && !h.lossLogged {
+		b := h.firstBackend()
+		h.life.LogLoss(b, h.Name(), h.owner, h.site.String(), slog.Any("error", cause))
+		h.life.AwaitLog, h.lossLogged = b.LossLogWaiter(h.group.backends()...), true
 	}
+}
+
+// settleIfLost waits briefly until the hold's loss, if any, has been recorded. The client that
+// traces it need not be that of a member.
+func (h *Hold) settleIfLost() {
+	h.mu.Lock()
+	logged := h.lossLogged
+	h.mu.Unlock()
+	if !logged {
+		return
+	}
+	_ = h.life.Cause(&h.mu) // the cancellation may still await the warning
+	relays := []*relay.Relay{h.group.Tracer.Relay()}
+	for _, b := range h.group.backends() {
+		relays = append(relays, b.Relay)
+	}
+	relay.Settle(relays...)
 }
 
 // logMemberLoss logs that a quorum hold continues without m. It ignores the hold's own time

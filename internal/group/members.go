@@ -82,8 +82,10 @@ func (h *Hold) LeftToExpire() bool { return h.life.LeftToExpire() }
 
 // MarkInUse implements [holding.MemberHold].
 func (h *Hold) MarkInUse() {
-	if h.life.MarkInUse(&h.mu) {
-		h.logLoss(h.life.Cause(&h.mu))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.life.MarkInUse() {
+		h.logLoss(h.life.Err)
 	}
 }
 

@@ -145,7 +145,8 @@
 //
 // The watchdog drives renewals, rollbacks and the end of trust windows. It calls Owner
 // and rollback from its own goroutine and from the batch workers that deliver replies.
-// Those paths must not wait for the application's code; see package relay.
+// Those paths must not run the application's code, and wait for it only briefly after a
+// loss; see package relay.
 // UnlockAll starts a goroutine for each lock that it must wait for or retry, and stops
 // them before it returns. Package engine documents the mutex order.
 package holding

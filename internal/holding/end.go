@@ -51,9 +51,11 @@ func (h *Hold) End(reason EndReason) {
 	}
 	o.mu.Lock()
 	h.wasRenewed, h.renews = h.wasRenewed || h.renews, false
-	ended := h.lifecycle.End(EndErrors[reason])
 	if reason == Expired {
 		h.recordLoss(otherMemberLost)
+	}
+	ended := h.lifecycle.End(EndErrors[reason])
+	if reason == Expired {
 		h.expired = h.expired || ended && !h.leaseEnd.IsZero()
 		o.expireIfAllLost()
 	}
@@ -152,14 +154,12 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 			ended = append(ended, h)
 		}
 	}
+	logLossOnce(ended)
 	return ended
 }
 
-// notifyEnded logs a loss and notifies the holds' observers. No mutex may be held.
+// notifyEnded notifies the holds' observers. No mutex may be held.
 func (o *Owner) notifyEnded(ended []*Hold) {
-	if i := slices.IndexFunc(ended, (*Hold).logsLoss); i >= 0 {
-		ended[i].logLoss()
-	}
 	for _, h := range ended {
 		h.lifecycle.NotifyEnded(&o.mu, h)
 	}

@@ -1,9 +1,6 @@
 package holding
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
 // This file decides whether the end of a fixed lease is reported as a loss.
 //
@@ -33,12 +30,10 @@ func (l *Lifecycle) Expire(cause error) bool {
 func (l *Lifecycle) LeftToExpire() bool { return l.leftToExpire }
 
 // MarkInUse records that the program relies on the hold. If the hold was left to expire,
-// the first call counts the loss and returns true.
-func (l *Lifecycle) MarkInUse(mu *sync.Mutex) (unreported bool) {
-	mu.Lock()
+// the first call counts the loss and returns true. The mutex must be held.
+func (l *Lifecycle) MarkInUse() (unreported bool) {
 	unreported = l.leftToExpire && !l.inUse
 	l.inUse = true
-	mu.Unlock()
 	if unreported {
 		l.span.CountLost()
 	}
@@ -50,7 +45,9 @@ func (h *Hold) LeftToExpire() bool { return h.lifecycle.LeftToExpire() }
 
 // MarkInUse implements MemberHold.
 func (h *Hold) MarkInUse() {
-	if h.lifecycle.MarkInUse(&h.owner.mu) {
+	h.owner.mu.Lock()
+	defer h.owner.mu.Unlock()
+	if h.lifecycle.MarkInUse() {
 		h.logLoss()
 	}
 }

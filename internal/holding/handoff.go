@@ -79,7 +79,7 @@ func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Sit
 	// on only the successor releases this ID.
 	o.end(Unlocked, now)
 	o.mu.Unlock()
-	if h.lifecycle.hadContexts {
+	if h.lifecycle.closesLater {
 		_ = h.lifecycle.Cause(&o.mu) // cancel the contexts before the successor starts
 	}
 

@@ -156,6 +156,7 @@ func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	err := h.ExtendMember(ctx, lease)
 	if err != nil {
 		h.MarkInUse()
+		h.settleIfLost()
 	}
 	return err
 }

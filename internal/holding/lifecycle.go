@@ -15,13 +15,19 @@ import (
 // an argument.
 //
 // A hold ends in two steps: End with the mutex held, then NotifyEnded without it, because
-// that may end other holds. Neither waits for the application's code. Another goroutine may
-// call Cause between the two steps. Cause then cancels the contexts itself before it returns
-// the error, so the error, the channel and the contexts always agree and no goroutine waits
-// for another.
+// that may end other holds. Another goroutine may call Cause between the two steps. Cause then
+// cancels the contexts itself before it returns the error, so the error, the channel and the
+// contexts always agree and no goroutine waits for another.
+//
+// The span, the metrics and the warning of a loss are queued before the mutex is released. A
+// goroutine that has seen the loss can therefore wait for them by waiting for the queues.
 type Lifecycle struct {
 	Err  error // nil until the hold ends; guarded by the mutex
 	Loss *Loss // why it was lost, or nil; not written once Err matches ErrLost
+
+	// AwaitLog, if not nil, delays the cancellation until the loss has been logged. It is
+	// guarded by the mutex. See backend.Backend.LossLogWaiter.
+	AwaitLog func()
 
 	span  tracing.Hold
 	onEnd func(h MemberHold, cause error)
@@ -31,7 +37,7 @@ type Lifecycle struct {
 	// done first, because watching the parent costs more than the context itself.
 	cancelFirst context.CancelCauseFunc
 	contexts    map[*holdContext]struct{} // the others
-	hadContexts bool                      // End found contexts; not written afterwards
+	closesLater bool                      // End left done to Cause; not written afterwards
 
 	inUse        bool // see MarkInUse
 	leftToExpire bool // see Expire; not written after End
@@ -49,14 +55,22 @@ type holdContext struct {
 var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // End records the cause and reports whether this call ended the hold. If so, the caller
-// must call NotifyEnded. The mutex must be held.
+// must call NotifyEnded. The mutex must be held, and Loss must already be set.
+//
+// End queues the end of the span. That of an unlocked hold waits for the exporter instead, so
+// it is left to EndUnlock.
 func (l *Lifecycle) End(cause error) bool {
 	if l.Err != nil {
 		return false
 	}
 	l.Err = cause
-	if l.hadContexts = l.cancelFirst != nil; !l.hadContexts {
+	if l.closesLater = l.cancelFirst != nil || errors.Is(cause, locking.ErrLost); !l.closesLater {
 		l.close()
+	}
+	if l.leftToExpire {
+		l.span.End(tracing.Expired)
+	} else if l.span != (tracing.Hold{}) && !errors.Is(cause, locking.ErrUnlocked) {
+		l.endSpan(l.span)
 	}
 	return true
 }
@@ -66,21 +80,14 @@ func (l *Lifecycle) close() {
 	if l.done != nil && l.done != closedChan {
 		close(l.done)
 	}
-	l.done, l.cancelFirst, l.contexts = closedChan, nil, nil
+	l.done, l.cancelFirst, l.contexts, l.AwaitLog = closedChan, nil, nil, nil
 }
 
-// NotifyEnded cancels the contexts, ends the span and calls the OnEnd function. Call it
-// once, without holding the mutex.
-//
-// Ending the span of an unlocked hold waits for the exporter, so that is left to EndUnlock.
+// NotifyEnded cancels the contexts and calls the OnEnd function. Call it once, without
+// holding the mutex.
 func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
-	if l.hadContexts {
+	if l.closesLater {
 		_ = l.Cause(mu)
-	}
-	if l.leftToExpire {
-		l.span.End(tracing.Expired)
-	} else if l.span != (tracing.Hold{}) && !errors.Is(l.Err, locking.ErrUnlocked) {
-		l.endSpan(l.span)
 	}
 	if l.onEnd != nil {
 		l.onEnd(h, l.Err)
@@ -92,11 +99,17 @@ func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
 func (l *Lifecycle) Cause(mu *sync.Mutex) error {
 	mu.Lock()
 	cause, cancelFirst, contexts, notified := l.Err, l.cancelFirst, l.contexts, l.done == closedChan
+	awaitLog := l.AwaitLog
 	mu.Unlock()
 	if cause == nil || notified {
 		return cause
 	}
-	cancelFirst(cause)
+	if awaitLog != nil {
+		awaitLog()
+	}
+	if cancelFirst != nil {
+		cancelFirst(cause)
+	}
 	for c := range contexts { // the map is read-only after End
 		c.end(cause)
 	}
@@ -132,7 +145,7 @@ func (l *Lifecycle) Context(mu *sync.Mutex, parent context.Context) context.Cont
 	ctx, cancel := context.WithCancelCause(parent)
 	c, cause := l.register(mu, cancel)
 	if cause != nil {
-		cancel(cause)
+		cancel(l.Cause(mu)) // after the warning, like the other contexts
 	} else if c != nil && parent.Done() != nil {
 		l.forgetOnParentDone(mu, parent, c)
 	}

@@ -7,7 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -122,13 +125,16 @@ func LossOf(err error) (loss *Loss) {
 	return loss
 }
 
-// Log logs the loss of a hold that was acquired at site. more are further attributes.
-func (l *Loss) Log(b *backend.Backend, lock, owner, site string, more ...any) {
-	if l == nil {
-		l = &Loss{}
+// LogLoss logs the loss of a hold that was acquired at site. more are further attributes. The
+// mutex must be held.
+func (l *Lifecycle) LogLoss(b *backend.Backend, lock, owner, site string, more ...any) {
+	loss, ctx := cmp.Or(l.Loss, &Loss{}), l.span.LogContext()
+	args := []any{"lock", lock, "owner", owner, "site", site, "reason", string(loss.Reason), "detail", loss.Detail}
+	if span := trace.SpanContextFromContext(ctx); span.IsValid() {
+		// Many handlers add "trace_id" from ctx, and some log stores reject a duplicate key.
+		args = append(args, "trace", span.TraceID().String())
 	}
-	args := []any{"lock", lock, "owner", owner, "site", site, "reason", string(l.Reason), "detail", l.Detail}
-	b.LogLost(append(args, more...)...)
+	b.LogLost(ctx, append(args, more...)...)
 }
 
 // logsLoss reports whether the end of h is logged as a loss as soon as it occurs.
@@ -137,12 +143,32 @@ func (h *Hold) logsLoss() bool {
 }
 
 // logLoss logs the loss of h, which has ended with ErrLost. The loss of a member is left to
-// its multi or quorum hold, which may survive it.
+// its multi or quorum hold, which may survive it. o.mu must be held.
 func (h *Hold) logLoss() {
 	if h.claimed {
 		return
 	}
-	h.lifecycle.Loss.Log(h.owner.backend, h.owner.Resource.Name, h.owner.ID, h.site.String())
+	o := h.owner
+	h.lifecycle.LogLoss(o.backend, o.Resource.Name, o.ID, h.site.String())
+	h.lifecycle.AwaitLog = o.backend.LossLogWaiter()
+}
+
+// logLossOnce logs one loss for holds of one owner that have just ended together. o.mu must be
+// held.
+func logLossOnce(ended []*Hold) {
+	if i := slices.IndexFunc(ended, (*Hold).logsLoss); i >= 0 {
+		ended[i].logLoss()
+		for _, h := range ended {
+			h.lifecycle.AwaitLog = ended[i].lifecycle.AwaitLog
+		}
+	}
+}
+
+// settleIfLost waits briefly until the hold's loss, if any, has been recorded.
+func (h *Hold) settleIfLost() {
+	if h.lifecycle.Cause(&h.owner.mu) == locking.ErrLost {
+		relay.Settle(h.owner.backend.Relay)
+	}
 }
 
 // AnnounceForceUnlock records that key was force-unlocked. The notification may concern an

@@ -86,11 +86,15 @@ type FairOrder struct {
 
 // trustWindowEnd returns when the client stops trusting a confirmed lease. The window
 // starts at the time of the successful send, and ends a margin before the lease does,
-// to allow for clock drift. The margin is 1% of the lease and at least 10 ms, but at most
-// a quarter of the lease so that short leases remain usable.
+// to allow for clock drift.
 func trustWindowEnd(sent time.Time, lease time.Duration) time.Time {
-	margin := max(lease/100, 10*time.Millisecond)
-	return sent.Add(lease - min(margin, lease/4))
+	return sent.Add(lease - marginOf(lease))
+}
+
+// marginOf returns 1% of the lease and at least 10 ms, but at most a quarter of the lease so
+// that short leases remain usable.
+func marginOf(lease time.Duration) time.Duration {
+	return min(max(lease/100, 10*time.Millisecond), lease/4)
 }
 
 // LeaseTrustedUntil returns the longest lease, in whole milliseconds, whose trust window
@@ -325,7 +329,10 @@ func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
 			until = o.leasedUntil
 		}
 	}
-	o.trustedUntil = later(o.trustedUntil, until)
+	if until.After(o.trustedUntil) {
+		o.trustedUntil = until
+		o.backend.RecordMargin(marginOf(ttl))
+	}
 	// A reentrant acquire or Extend with a short lease must not postpone the next
 	// renewal, or a series of them would let the outer hold expire.
 	if o.renewedAt.IsZero() || ttl >= o.Resource.reliableTTL(o.renewalLease()) {

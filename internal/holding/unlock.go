@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/relay"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -28,6 +29,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	}
 	o := h.owner
 	if !h.lifecycle.BeginUnlock(&o.mu) {
+		h.settleIfLost() // Do reports a loss even if its function has unlocked
 		return nil
 	}
 	var span tracing.Release
@@ -38,6 +40,9 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	defer func() { // also runs if ctx or the tracer panics
 		guard.End()
 		span.End(err)
+		if err != nil {
+			h.settleIfLost()
+		}
 	}()
 	if o.backend.Tracer != nil {
 		span = o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
@@ -57,6 +62,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
 func (h *Hold) LogUnconfirmedRelease(err error) {
 	h.owner.backend.LogReleaseFailure(h.owner.Resource.Name, err)
+	relay.Settle(h.owner.backend.Relay)
 }
 
 func (h *Hold) unlock(deadline *unlockDeadline) error {
@@ -67,6 +73,7 @@ func (h *Hold) unlock(deadline *unlockDeadline) error {
 			return err
 		}
 		if !r.inWindow {
+			_ = h.lifecycle.Cause(&h.owner.mu) // the cancellation may still await the warning
 			deadline.shortenTo(r.leaseEnd)
 		}
 		if unreserved == nil {
@@ -394,6 +401,9 @@ func (r *release) end(err error) error {
 	if r.remaining == 0 || reason == Lost {
 		others = o.end(reason, time.Now())
 	}
+	if ended && reason == Lost && !slices.ContainsFunc(others, (*Hold).logsLoss) {
+		h.logLoss() // a deferred Unlock usually drops its error
+	}
 	unanswered := len(o.unanswered) > 0 && len(o.holds) == 0
 	// Set this before unreserving, or another hold could be handed off during the
 	// rollback.
@@ -402,9 +412,6 @@ func (r *release) end(err error) error {
 	o.mu.Unlock()
 
 	if ended {
-		if reason == Lost && !slices.ContainsFunc(others, (*Hold).logsLoss) {
-			h.logLoss() // a deferred Unlock usually drops its error
-		}
 		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
 	if len(others) > 0 {

@@ -31,6 +31,8 @@ var telemetry = []Mutation{
 		"internal/backend/hook_context.go", "rand.Uint64()", "rand.Uint64()&0"),
 	mutate("trace: all terms share the caller's trace", "TestAStandbyDoesNotGrowATraceForever/short",
 		"leader.go", "election = withoutSpan", "_ = withoutSpan"),
+	mutate("trace: a deferred warning loses its span", "TestTheWarningAboutALossCarriesItsTrace",
+		"internal/backend/log.go", "b.warnContext(record.ctx, ", "b.Warn("),
 	mutate("election: a leader's long hold is logged", "TestAnElectionIsMarkedInMetricsAndLogsNothing",
 		"internal/presence/long_hold.go", " || h.Unlimited", ""),
 

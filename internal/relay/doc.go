@@ -25,5 +25,8 @@
 // release goes ahead without it (see holding.UnlockGuard). Close waits for blocked calls and
 // queues only for a limited time.
 //
+// A program may exit as soon as it learns of a loss, so the library then waits for the queues,
+// within limits: a call in Settle, and a cancellation in backend.Backend.LossLogWaiter.
+//
 // Accessors, such as Error of an error and SpanContext of a span, are assumed not to block.
 package relay

@@ -17,6 +17,23 @@ func (r *Relay) Flush(ctx context.Context) {
 	r.Logs.Flush(ctx) // last, because the others may log
 }
 
+// settleLimit is how long a healthy sink may take to catch up.
+const settleLimit = 100 * time.Millisecond
+
+// Settle gives healthy sinks time to record what the relays have queued, because the program
+// may exit when the current call returns. It waits for at most settleLimit in total, and
+// ignores a nil relay.
+func Settle(relays ...*Relay) {
+	deadline := time.Now().Add(settleLimit)
+	for _, r := range relays {
+		if r != nil {
+			r.Spans.Settle(deadline)
+			r.Metrics.Settle(deadline)
+			r.Logs.Settle(deadline) // last, because the others may log
+		}
+	}
+}
+
 // A queue is full if it has maxBacklog entries and the oldest has waited for maxDelay. Its
 // length alone would not do, because 100,000 holds can be lost faster than a healthy sink
 // records them.
@@ -107,5 +124,22 @@ func (q *Queue) Flush(ctx context.Context) {
 	select {
 	case <-empty:
 	case <-ctx.Done():
+	}
+}
+
+// Settle waits until the queue is empty or the deadline has passed. It also stops once the
+// entry that is running is settleLimit old, so the delays of successive calls do not add up
+// behind a blocked sink.
+func (q *Queue) Settle(deadline time.Time) {
+	var limit time.Duration
+	q.mu.Lock()
+	if len(q.entries) > 0 {
+		limit = min(time.Until(deadline), settleLimit-time.Since(q.entries[0].added))
+	}
+	q.mu.Unlock()
+	if limit > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		defer cancel()
+		q.Flush(ctx)
 	}
 }

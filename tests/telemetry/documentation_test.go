@@ -272,9 +272,9 @@ func TestTheManualListsEveryLogMessage(t *testing.T) {
 	}
 }
 
-// logMessages returns the messages that a package passes to functions named log, warn or
-// inform, exported or not, or assigns to a variable named message. They add the prefix
-// "holdfast: ".
+// logMessages returns the messages that a package passes to functions named log, logContext,
+// warn or inform, exported or not, or assigns to a variable named message. They add the
+// prefix "holdfast: ".
 func logMessages(t *testing.T, dir string) (lines []string) {
 	t.Helper()
 	files, err := filepath.Glob(dir + "/*.go")
@@ -303,7 +303,7 @@ func logMessages(t *testing.T, dir string) (lines []string) {
 			if method, ok := callee.(*ast.SelectorExpr); ok {
 				callee = method.Sel
 			}
-			if f, ok := callee.(*ast.Ident); ok && slices.Contains([]string{"log", "warn", "inform"}, strings.ToLower(f.Name)) {
+			if f, ok := callee.(*ast.Ident); ok && slices.Contains([]string{"log", "logcontext", "warn", "inform"}, strings.ToLower(f.Name)) {
 				lines = append(lines, firstMessage(call.Args)...)
 			}
 			return true
