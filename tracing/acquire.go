@@ -30,7 +30,7 @@ type acquireSpan struct {
 	lock     subject
 	start    time.Time
 	attempts int
-	waiting  bool
+	waiting  atomic.Bool // see IsWaiting
 	permits  int
 
 	// In nanoseconds. They are atomic, because the members of a quorum lock reply
@@ -107,11 +107,14 @@ func (a Acquire) Attempt() {
 
 // Waiting counts the caller in holdfast.waiting until End. Later calls do nothing.
 func (a Acquire) Waiting() {
-	if a.s != nil && !a.s.waiting {
-		a.s.waiting = true
+	if a.s != nil && !a.s.waiting.Swap(true) {
 		a.s.addWaiters(1)
 	}
 }
+
+// IsWaiting reports whether Waiting has been called, but End has not. It is safe for
+// concurrent use.
+func (a Acquire) IsWaiting() bool { return a.s != nil && a.s.waiting.Load() }
 
 // Queued records the caller's position on joining a fair queue, starting at 1, and the
 // length of the queue at that time.
@@ -187,8 +190,7 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 	}
 	elapsed := time.Since(s.start)
 	isError := outcome == Error || errors.Is(err, locking.ErrUnavailable)
-	if s.waiting {
-		s.waiting = false
+	if s.waiting.Swap(false) {
 		s.addWaiters(-1)
 	}
 	if m := s.tracer.metrics; m != nil {

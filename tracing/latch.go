@@ -40,7 +40,7 @@ func (w LatchWait) End(err error) {
 	if s == nil {
 		return
 	}
-	if s.waiting {
+	if s.waiting.Swap(false) {
 		s.addWaiters(-1)
 	}
 	outcome, errType := Open, ""

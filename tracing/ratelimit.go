@@ -46,7 +46,7 @@ func (r RateLimit) End(outcome Outcome, err error) {
 	if s == nil {
 		return
 	}
-	if s.waiting {
+	if s.waiting.Swap(false) {
 		s.addWaiters(-1)
 	}
 	errType := ""

@@ -48,15 +48,19 @@ type Engine struct {
 func New(c Config) *Engine {
 	b := backend.New(c.Backend)
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
-	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
-	if !c.NoClientInfo {
-		b.SetMonitor(p)
-	}
-	return &Engine{
-		Backend: b, Client: client, presence: p, created: time.Now(),
+	e := &Engine{
+		Backend: b, Client: client, created: time.Now(),
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
 		callSites: callsite.Recorder{Unlimited: c.AllCallSites},
 	}
+	e.presence = presence.New(presence.Config{
+		Client: client, Key: c.Key, ID: c.ID, Name: c.Name,
+		Disabled: c.NoClientInfo, HasBacklog: e.bound.HasBacklog,
+	})
+	if !c.NoClientInfo {
+		b.SetMonitor(e.presence)
+	}
+	return e
 }
 
 // StateOf returns the client's value of type T, which starts as the zero value. A lock

@@ -36,6 +36,20 @@ var telemetry = []Mutation{
 	mutate("election: a leader's long hold is logged", "TestAnElectionIsMarkedInMetricsAndLogsNothing",
 		"internal/presence/long_hold.go", " || h.Unlimited", ""),
 
+	// The first lookup of a holder.
+	mutate("lookup: only a scan finds the holder", "TestAWaitOfHalfASecondNamesTheHolder/plain",
+		"internal/presence/wait.go", "p.scheduleFirstLookup(firstLookupFrom)", ""),
+	mutate("lookup: without client info", "TestSomeCallsCauseNoEarlyLookup/no_client_info",
+		"internal/presence/wait.go", "p.enabled && ", ""),
+	mutate("lookup: for a large multi lock", "TestSomeCallsCauseNoEarlyLookup/a_large",
+		"internal/presence/first_lookup.go", " && len(w.Locks) <= maxFirstLocks", ""),
+	mutate("lookup: a slow call finds itself", "TestASlowAcquireOfAFreeLockNamesNoHolder",
+		"internal/presence/first_lookup.go", " && w.Span.IsWaiting()", ""),
+	mutate("lookup: never repeated", "TestALookupThatFindsNoHolderIsRepeated",
+		"internal/presence/first_lookup.go", "p.scheduleFirstLookup(firstLookupTick)", ""),
+	mutate("lookup: in a backlog", "TestABacklogSuspendsEarlyHolderLookups",
+		"internal/presence/first_lookup.go", "!p.hasBacklog()", "true"),
+
 	// Outages.
 	mutate("outage: a stale failure is logged", "TestAnOutageIsLoggedWhileItLastsAndItsEndOnce",
 		"internal/backend/outage.go", "case noReply && ", "case false && "),

@@ -1,6 +1,6 @@
 // Package presence makes a client visible to operators and to other clients. It
 // periodically scans the locks that have been held or waited for longer than a second, so
-// shorter holds and waits cause no extra commands.
+// shorter holds and waits cause no extra commands, except for a traced call's first lookup.
 //
 //	presence.go      the periodic scan
 //	client_info.go   writing the client key: the client's identity, holds and waits
@@ -12,6 +12,7 @@
 //	acquirers.go     what the goroutines that acquired the holds are waiting for
 //	deadlock.go      breaking deadlocks
 //	span_link.go     linking a waiting call's span to the holder's
+//	first_lookup.go  doing that for calls that are too short for a scan
 //	long_hold.go     the warning about a lock held for an hour while others wait
 //	force_unlock.go  force-unlock notifications, which make a holder check its lock
 //	task.go          background work of a scan, and panics in user code

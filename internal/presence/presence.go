@@ -13,6 +13,9 @@ type Config struct {
 	Key    func(name string) string // maps a name to its Redis key; nil: identity
 	ID     string                   // client ID
 	Name   string                   // client name for operators; may be empty
+
+	Disabled   bool        // the backend never scans it, and it looks up no holder
+	HasBacklog func() bool // see advisory.Bound
 }
 
 // A Presence publishes a client's long-running holds and waits, finds out what blocks those
@@ -20,6 +23,8 @@ type Config struct {
 // never runs two scans concurrently.
 type Presence struct {
 	client       *holding.Client
+	enabled      bool
+	hasBacklog   func() bool
 	info         clientInfo
 	forceUnlocks forceUnlockListener
 	longHolds    longHoldLogger
@@ -34,7 +39,7 @@ func New(c Config) *Presence {
 	if c.Key == nil {
 		c.Key = func(name string) string { return name }
 	}
-	p := &Presence{client: c.Client}
+	p := &Presence{client: c.Client, enabled: !c.Disabled, hasBacklog: c.HasBacklog}
 	p.info.init(c)
 	p.forceUnlocks.init(c)
 	reader := Reader{Redis: c.Client.Backend.Redis, Key: c.Key, MayPipeline: func() bool { return p.client.Backend.Topology.MayPipeline(p.info.key) }}
@@ -63,7 +68,7 @@ func (p *Presence) Scan() (next time.Duration) {
 	if p.info.mayExist() { // a walk starts from this key
 		p.deadlocks.scan(published)
 	}
-	p.links.scan(waits)
+	p.links.start(&p.links.scanTask, waits)
 	switch {
 	case p.activityDue.After(now):
 		return min(p.activityDue.Sub(now), minAge)
@@ -93,8 +98,9 @@ func (p *Presence) scanActivity() (next time.Duration) {
 	return min(next*time.Duration(1+found.total/5000), p.info.interval)
 }
 
-// Stop unsubscribes and deletes the client key.
+// Stop ends the lookups, unsubscribes and deletes the client key.
 func (p *Presence) Stop() {
+	p.watched.stopFirstLookup()
 	p.forceUnlocks.setSubscribed(false)
 	p.info.stop()
 }

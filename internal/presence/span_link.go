@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -25,13 +26,17 @@ const (
 type spanLinker struct {
 	client *holding.Client
 	reader Reader
-	task   task
+	// With a distant Redis, first lookups may run continuously, so scans have their own task.
+	firstTask, scanTask task
 
-	disabled bool // the user lacks an ACL permission; only the task uses it
+	disabled atomic.Bool // the user lacks an ACL permission
 }
 
-// A linkState is what the spanLinker remembers about a Wait. Only its task uses it.
+// A linkState is what the spanLinker remembers about a Wait.
 type linkState struct {
+	found  atomic.Bool // the span names a holder
+	inTask atomic.Bool // the task that has set it may use the remaining fields
+
 	due    time.Time // of the next lookup
 	owners []string  // the holders that were found in client keys
 	spans  []trace.SpanID
@@ -39,19 +44,22 @@ type linkState struct {
 
 func (w *Wait) isTraced() bool { return w.Span != tracing.Acquire{} }
 
-// scan starts a lookup if any of waits is traced.
-func (l *spanLinker) scan(waits []*Wait) {
-	if slices.ContainsFunc(waits, (*Wait).isTraced) {
-		l.task.start(l.client, func(ctx context.Context) { l.link(ctx, waits) })
+// start runs a lookup in t if any of waits is traced.
+func (l *spanLinker) start(t *task, waits []*Wait) {
+	if !l.disabled.Load() && slices.ContainsFunc(waits, (*Wait).isTraced) {
+		t.start(l.client, func(ctx context.Context) { l.link(ctx, waits) })
 	}
 }
 
 // link looks up the holders for the waits that are due. It reads each lock and each client
 // key once, however many calls wait.
 func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
-	if l.disabled {
-		return
-	}
+	waits = slices.DeleteFunc(slices.Clone(waits), func(w *Wait) bool { return w.links.inTask.Swap(true) })
+	defer func() {
+		for _, w := range waits {
+			w.links.inTask.Store(false)
+		}
+	}()
 	needs, keys := dueWaits(waits)
 	fields, lockErr := l.reader.Fields(ctx, keys)
 	holders, blockers := map[waitgraph.Need][]string{}, map[*Wait][]string{}
@@ -65,7 +73,9 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 	}
 	reports, clientErr := l.reader.readAbout(ctx, slices.Concat(slices.Collect(maps.Values(blockers))...), "holds")
 	// Tracing needed neither permission before it had links, so this is not worth a warning.
-	l.disabled = script.IsPermissionDenied(cmp.Or(lockErr, clientErr))
+	if script.IsPermissionDenied(cmp.Or(lockErr, clientErr)) {
+		l.disabled.Store(true)
+	}
 	for w, owners := range blockers {
 		for _, owner := range owners {
 			report := reports[waitgraph.ClientOf(owner)]
@@ -82,6 +92,7 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 				w.links.spans = append(w.links.spans, span.SpanID())
 			}
 			w.Span.BlockedBy(owner, report.Process, span)
+			w.links.found.Store(true)
 		}
 	}
 }

@@ -35,15 +35,21 @@ type waitList struct {
 	mu     sync.Mutex
 	waits  linked.List[Wait]
 	lastID uint64
+
+	firstLookup *time.Timer // nil unless it is running
 }
 
-// Watch registers a call until Unwatch. It has no effect in Redis for the first second.
+// Watch registers a call until Unwatch. It has no effect in Redis for the first second,
+// except for the first lookup of a traced call.
 func (p *Presence) Watch(w *Wait) {
 	l := &p.watched
 	l.mu.Lock()
 	l.lastID++
 	w.id, w.since = l.lastID, time.Now()
 	l.waits.PushBack(w, &w.node)
+	if p.enabled && w.needsFirstLookup() {
+		p.scheduleFirstLookup(firstLookupFrom)
+	}
 	l.mu.Unlock()
 	p.client.Backend.ScheduleScan()
 }

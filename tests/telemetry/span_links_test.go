@@ -151,16 +151,18 @@ func TestForgedClientDataIsEscapedInSpans(t *testing.T) {
 	})
 }
 
-// Holds and waits of under a second are neither published nor looked up, even with
-// tracing and deadlock detection enabled.
+// Holds of under a second and waits of under 200 ms are neither published nor looked up, even
+// with tracing and deadlock detection enabled.
 func TestShortHoldsAndWaitsCauseNoExtraCommand(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)
 		c := z.NewClient(z.RDB, fixture.NewRecorder().Options(fixture.WithDetection)...)
 		for range 4 {
 			blocker := z.MustLock(c.RLock("b"))
-			nested := z.HoldOuter(c.RLock("a")).WaitFor(z.Context(), c.RLock("b"))
-			time.Sleep(900 * time.Millisecond)
+			outer := z.HoldOuter(c.RLock("a"))
+			time.Sleep(700 * time.Millisecond)
+			nested := outer.WaitFor(z.Context(), c.RLock("b"))
+			time.Sleep(190 * time.Millisecond)
 			z.MustUnlock(blocker)
 			z.Victims(nested)
 		}

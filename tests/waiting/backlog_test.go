@@ -3,17 +3,20 @@ package waiting
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // These tests cover the limits of the rules for a backlog. Package progress tests the recovery.
@@ -96,6 +99,39 @@ func TestQueuesReturnAfterABacklog(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if got := queueCount(z); got != 50 {
 			z.Errorf("after it: got %d queues, want 50", got)
+		}
+	})
+}
+
+// With the lookups, seeds 40000, 40002 and 40003 of package progress recover more slowly if
+// every call is traced.
+func TestABacklogSuspendsEarlyHolderLookups(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		r := fixture.NewRecorder()
+		// The backlog can exceed the fixture's read timeout.
+		rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.ReadTimeout = time.Minute })
+		z.Client = z.NewClient(rdb, r.Options()...)
+		z.Lock = z.Client.RLock("orders")
+		holdJobs(z, 50)
+		z.MustLock(z.DirectClient().RLock("stock"))
+		server := limitCapacity(z, time.Millisecond)
+		z.Server.SetRoundTrip(30 * time.Millisecond) // as in TestQueuesReturnAfterABacklog
+		z.MustUnlock(z.MustLock(z.Lock))
+		z.Server.SetRoundTrip(redistest.RoundTrip)
+		awaitJobs(z, 50)
+		time.Sleep(time.Second)
+		namesHolder := func() bool {
+			span := z.BlockedSpan(r, z.Client.RLock("stock"), 900*time.Millisecond)
+			return slices.ContainsFunc(span.Attributes(), func(kv attribute.KeyValue) bool {
+				return kv.Key == tracing.AttrHolderOwner
+			})
+		}
+		if namesHolder() {
+			z.Error("in the backlog: got a holder, want no lookup")
+		}
+		server.SetServiceTime(0)
+		if time.Sleep(10 * time.Second); !namesHolder() {
+			z.Error("after it: got no holder, want one")
 		}
 	})
 }
