@@ -35,7 +35,7 @@ import (
 )
 
 const (
-	requestTimeout  = 3 * time.Second
+	requestTimeout  = 3 * time.Second // also the grace period of a shutdown
 	forwardedHeader = "Forwarded-To-Leader"
 )
 
@@ -95,7 +95,15 @@ type service struct {
 func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.Listener) error {
 	running, stop := context.WithCancelCause(ctx)
 	server := &http.Server{Handler: s, ReadTimeout: requestTimeout, IdleTimeout: time.Minute}
-	server.WriteTimeout = 15 * time.Second // limits how long a slow client delays a shutdown
+	var connections sync.WaitGroup // each ends after its handler has returned
+	server.ConnState = func(_ net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			connections.Add(1)
+		case http.StateClosed, http.StateHijacked:
+			connections.Done()
+		}
+	}
 	drained := make(chan struct{})
 	lead := func(_ context.Context, hold holdfast.Hold) error {
 		s.hold.Store(&hold)
@@ -112,8 +120,13 @@ func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.List
 	tasks.Go(func() { stop(server.Serve(listener)) })
 	<-running.Done()
 
+	grace, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	if server.Shutdown(grace) != nil {
+		_ = server.Close()
+	}
 	// Wait for every handler, or its write could take effect under the next leader.
-	_ = server.Shutdown(context.Background())
+	connections.Wait()
 	close(drained) // Lead releases the lock, so the next leader does not wait for the lease
 	tasks.Wait()
 	if ctx.Err() != nil {

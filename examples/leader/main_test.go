@@ -210,6 +210,26 @@ func TestShutdownKeepsTheLockUntilASlowWriteHasReturned(t *testing.T) {
 	})
 }
 
+func TestAClientThatStopsReadingDelaysAShutdownOnlyByTheRequestTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := start(t, holdfasttest.NewClient(t), func(context.Context) error { return nil })
+		conn, err := leader.transport.DialContext(t.Context(), "tcp", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: leader\r\n\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait() // the response is blocked
+		began := time.Now()
+		leader.shutdown()
+		if err, took := leader.wait(), time.Since(began); err != nil || took != requestTimeout {
+			t.Errorf("got %v after %v, want nil after %v", err, took, requestTimeout)
+		}
+	})
+}
+
 func TestAnErrorFromObserveEndsTheService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// Lead accepts a multi lock, but Observe does not.
