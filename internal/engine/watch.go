@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -42,11 +41,13 @@ func newWatch(call ...*acquisition) *Watch {
 	if carrier == nil && !traced {
 		return nil
 	}
-	w := &Watch{}
+	w, canAbort := &Watch{}, false
 	for _, a := range call {
-		w.add(a, carrier, traced)
+		wait := w.waitFor(a, carrier, traced)
+		wait.Locks = append(wait.Locks, &a.lock.resource)
+		canAbort = canAbort || wait.Abort != nil
 	}
-	if slices.ContainsFunc(w.waits, func(wait clientWait) bool { return wait.Abort != nil }) {
+	if canAbort {
 		waitCtx, cancel := context.WithCancel(relay.Wrap(first.waitCtx)) // the monitor may cancel it
 		w.cancelWait = cancel
 		for _, a := range call {
@@ -87,20 +88,23 @@ func (w *Watch) startOvertaking(a *acquisition) bool {
 // overtakes reports whether the call is a reader that no longer yields to waiting writers.
 func (w *Watch) overtakes() bool { return w != nil && w.overtaking }
 
-// add adds a's lock to the Wait of its client.
-func (w *Watch) add(a *acquisition, carrier holding.Carrier, traced bool) {
-	i := slices.IndexFunc(w.waits, func(wait clientWait) bool { return wait.engine == a.engine })
-	if i < 0 {
-		wait := clientWait{presence.Wait{Holds: carrier, Site: a.site}, a.engine}
-		if traced {
-			wait.Span = a.span
+// waitFor returns the Wait of a's client, which it adds if necessary. The result is valid
+// until the next call.
+func (w *Watch) waitFor(a *acquisition, carrier holding.Carrier, traced bool) *presence.Wait {
+	for i := range w.waits {
+		if w.waits[i].engine == a.engine {
+			return &w.waits[i].Wait
 		}
-		if a.engine.detectsDeadlocks && carrier != nil {
-			wait.Abort = w.abort
-		}
-		i, w.waits = len(w.waits), append(w.waits, wait)
 	}
-	w.waits[i].Locks = append(w.waits[i].Locks, &a.lock.resource)
+	w.waits = append(w.waits, clientWait{presence.Wait{Holds: carrier, Site: a.site}, a.engine})
+	wait := &w.waits[len(w.waits)-1].Wait
+	if traced {
+		wait.Span = a.span
+	}
+	if a.engine.detectsDeadlocks && carrier != nil {
+		wait.Abort = w.abort
+	}
+	return wait
 }
 
 // WatchClaims is newWatch for the members of a multi lock, which must not be members of a
