@@ -26,7 +26,7 @@ func ContextError(ctx context.Context) error {
 // is not hidden, because it concerns every call with the hold's context.
 func Cause(ctx context.Context) error {
 	cause := context.Cause(ctx)
-	if ctx.Err() == context.Canceled && isFromHoldfast(cause) && !IsEndOfHold(cause) {
+	if ctx.Err() == context.Canceled && isFromHoldfast(cause) && !isEndOfHold(cause) {
 		return otherCallError{cause}
 	}
 	return cause
@@ -44,8 +44,8 @@ func isFromHoldfast(err error) bool {
 		slices.ContainsFunc(sentinels, func(sentinel error) bool { return errors.Is(err, sentinel) })
 }
 
-// IsEndOfHold reports whether cause is the very error with which a hold cancels its contexts.
-func IsEndOfHold(cause error) bool {
+// isEndOfHold reports whether cause is the very error with which a hold cancels its contexts.
+func isEndOfHold(cause error) bool {
 	_, ofGroup := cause.(endOfGroup)
 	return ofGroup || cause == locking.ErrLost || cause == locking.ErrUnlocked || cause == locking.ErrClosed
 }

@@ -2,10 +2,10 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -115,7 +115,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	if carried, holds := OwnerHolds(ctx, l); carried && !holds {
 		return 0, nil // Redis, which may be down, cannot change that
 	}
-	if ctx != nil && backend.IsEndOfHold(context.Cause(ctx)) {
+	if ctx != nil && isEndOfHold(context.Cause(ctx)) {
 		// A reentrant hold or one of another lock has ended. The caller had to pass this
 		// context, and has not canceled it.
 		deadline, limited := ctx.Deadline()
@@ -127,6 +127,10 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	}
 	i, err := l.inspect(ctx, "count holds of")
 	return i.count, err
+}
+
+func isEndOfHold(cause error) bool {
+	return errors.Is(cause, locking.ErrUnlocked) || errors.Is(cause, locking.ErrLost) || errors.Is(cause, locking.ErrClosed)
 }
 
 // RemainingTTL returns how long Redis keeps the lock unless it is renewed. It returns

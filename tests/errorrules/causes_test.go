@@ -12,11 +12,11 @@ import (
 )
 
 // failureOfAnotherTask returns the cause with which an errgroup cancels its context. It
-// matches every sentinel but context.Canceled.
-func failureOfAnotherTask() error {
+// matches the sentinels of a failed acquire, and the given ones.
+func failureOfAnotherTask(more ...error) error {
 	return fmt.Errorf("order 1: %w", &holdfast.LockError{
 		Op: "acquire", Name: "lock:orders:1",
-		Err: errors.Join(unavailable, closed, timedOut, holdfast.ErrNotAcquired, lost),
+		Err: errors.Join(append(more, unavailable, timedOut, holdfast.ErrNotAcquired)...),
 	})
 }
 
@@ -27,7 +27,7 @@ func TestACanceledCallDoesNotMatchTheFailureOfAnotherCall(t *testing.T) {
 		defer s.Unlock(h)
 		_, refusal := s.Lock.TryLock(s.Context(), 0, 0)
 		for _, cause := range []error{
-			refusal, failureOfAnotherTask(), holdfast.ErrNotAcquired, &holdfast.RateLimitError{},
+			refusal, failureOfAnotherTask(lost, closed), holdfast.ErrNotAcquired, &holdfast.RateLimitError{},
 			fmt.Errorf("order 1: %w", lost), errors.Join(errors.New("declined"), closed),
 		} {
 			ctx, cancel := context.WithCancelCause(s.Context())
@@ -66,6 +66,17 @@ func TestAContextThatALostHoldCanceledGivesErrLost(t *testing.T) {
 		<-tasks.Done()
 		if _, err := s.Links[0].Client.RLock("stock").Lock(tasks); !errors.Is(err, lost) {
 			s.Errorf("got %v, want ErrLost", err)
+		}
+	})
+}
+
+// Programs often forward a loss to a context of their own, and then check what they still hold.
+func TestIsHeldIgnoresACancellationThatWrapsALoss(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		ctx, cancel := context.WithCancelCause(z.MustLock(z.Lock).Context(z.Ctx()))
+		cancel(fmt.Errorf("leadership ended: %w", lost))
+		if held, err := z.Lock.IsHeld(ctx); !held || err != nil {
+			z.Errorf("got %v and %v, want true and nil", held, err)
 		}
 	})
 }
