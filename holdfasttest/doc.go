@@ -31,6 +31,9 @@
 // a lease takes no real time. Create the client inside the bubble. Commands take no virtual
 // time there, so after synctest.Wait every call has returned or is waiting.
 //
+// A call that reports a loss waits briefly for the logger. Do not make it while you hold a
+// mutex that the logger needs, because a bubble's clock stops while a goroutine waits for one.
+//
 // On a miniredis server that this package did not start, these clocks differ:
 //
 //   - Keys do not expire as time passes, unless you call ClockTTL(true).

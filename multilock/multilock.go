@@ -45,8 +45,9 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
 	parts, err := flatten(locks)
 	l := &Multi{group: &group.Group{
 		Kind: "multi", Title: group.TitleOf("multi", parts, locks),
-		Parts: parts, Err: err, Tracer: tracer,
+		Parts: parts, Err: err,
 	}}
+	l.group.SetTracer(tracer)
 	l.group.Locks, l.quorums = split(parts)
 	l.ordered = sortedLocks(l.group.Locks)
 	l.orderedBySlot = slices.ContainsFunc(l.ordered, (*engine.Lock).UsesSlots)

@@ -33,10 +33,11 @@ var _ locking.Lock = (*Lock)(nil)
 func New(tracer *tracing.Tracer, locks ...locking.Lock) *Lock {
 	members, err := checkMembers(locks)
 	warnOfSharedAddresses(members)
-	l := &Lock{group: &group.Group{Kind: "red", Locks: members, Err: err, Tracer: tracer}}
+	l := &Lock{group: &group.Group{Kind: "red", Locks: members, Err: err}}
 	for _, m := range members {
 		l.group.Parts = append(l.group.Parts, m)
 	}
+	l.group.SetTracer(tracer)
 	l.group.Title = group.TitleOf("red", l.group.Parts, locks)
 	l.group.Acquire = l.acquire
 	return l

@@ -45,6 +45,15 @@ func Members(part Part) []*engine.Lock {
 	return g.Locks
 }
 
+// SetTracer completes the construction of g. A hold queues its span while it holds a mutex,
+// so a tracer without a relay gets that of the first member's client.
+func (g *Group) SetTracer(t *tracing.Tracer) {
+	if t.Relay() == nil && g.Err == nil {
+		t = t.WithRelay(engine.EngineOf(Members(g.Parts[0])[0]).Backend.Relay)
+	}
+	g.Tracer = t
+}
+
 // backends returns the distinct backends of the members' clients.
 func (g *Group) backends() (backends []*backend.Backend) {
 	for _, part := range g.Parts {

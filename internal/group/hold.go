@@ -50,11 +50,14 @@ type Hold struct {
 	releasing     bool  // members are being released, so their ends do not end the hold
 	lastLossErr   error // the last loss of a member that did not end the hold
 	lastLoss      time.Time
-	isPart        bool   // it belongs to a multi lock's hold, which does the tracing
 	stopKeeper    func() // nil if the hold has no keeper
 	upkeep        Upkeep
 	keeperStarted bool
 	committed     bool // Commit has been called
+
+	// The memberEnded of the multi lock's hold to which this one belongs, or nil. That hold
+	// does the tracing.
+	notifyParent func(holding.MemberHold, error)
 }
 
 var _ holding.MemberHold = (*Hold)(nil) // a quorum hold can be a member of a multi lock's hold
@@ -107,6 +110,8 @@ func NthLargest[T int | time.Duration](values []T, n int) T {
 // The others are normally released, with two exceptions. If a client was closed, the
 // caller's work may still be running, so they stay locked. If the member only reached the
 // end of its trust window and stays locked for the rest of its lease, so do they.
+//
+// It may be called repeatedly for a member that is a quorum hold.
 func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	needsRelease, lost := m.NeedsRelease(), errors.Is(cause, locking.ErrLost)
 	h.mu.Lock()
@@ -147,14 +152,20 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 		h.logLoss(cause)
 	}
 	rest, survives := h.members, h.life.Err == nil && !h.releasing
+	notifyParent, holdLost := h.notifyParent, h.life.Loss != nil
 	h.mu.Unlock()
 	if lost && survives {
 		h.logMemberLoss(m, cause, len(rest))
 	}
+	// The contexts must be canceled before anything is released. That includes m, which its
+	// watchdog rolls back next, although the goroutine that ended the hold may still be
+	// waiting for the logger. The contexts of a nested quorum hold are its parent's.
+	if holdErr := h.life.Cause(&h.mu); holdLost && notifyParent != nil {
+		notifyParent(h, holdErr)
+	}
 	if !ended {
 		return
 	}
-	_ = h.life.Cause(&h.mu) // cancels the hold's contexts before anything is released
 	reason := holding.Lost
 	switch {
 	case errors.Is(cause, locking.ErrClosed):
@@ -365,7 +376,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		h.settleIfLost()
 	}()
 	h.mu.Lock()
-	isPart := h.isPart
+	isPart := h.notifyParent != nil
 	h.mu.Unlock()
 	if !isPart {
 		span = h.group.Tracer.Release(ctx, h.group.Kind, h.Name(), h.owner)

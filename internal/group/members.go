@@ -15,10 +15,11 @@ import (
 func (h *Hold) MemberError(err error) error { return h.group.MemberError(err) }
 
 // OnEnd arranges for fn to be called with the hold and the cause when the hold ends, or
-// immediately if it already has. Call it at most once, before the hold is shared.
+// immediately if it already has. After a loss, fn may be called repeatedly and concurrently.
+// Call OnEnd at most once, before the hold is shared.
 func (h *Hold) OnEnd(fn func(h holding.MemberHold, cause error)) {
 	h.mu.Lock()
-	h.isPart = true
+	h.notifyParent = fn
 	h.mu.Unlock()
 	h.life.OnEnd(&h.mu, h, fn)
 }

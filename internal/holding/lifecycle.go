@@ -101,11 +101,11 @@ func (l *Lifecycle) Cause(mu *sync.Mutex) error {
 	cause, cancelFirst, contexts, notified := l.Err, l.cancelFirst, l.contexts, l.done == closedChan
 	awaitLog := l.AwaitLog
 	mu.Unlock()
+	if awaitLog != nil { // even if notified: the expiry of an unused hold is logged later
+		awaitLog()
+	}
 	if cause == nil || notified {
 		return cause
-	}
-	if awaitLog != nil {
-		awaitLog()
 	}
 	if cancelFirst != nil {
 		cancelFirst(cause)

@@ -154,6 +154,11 @@ func TestALossIsRecordedBeforeTheProgramCanReact(t *testing.T) {
 			time.Sleep(2 * lease)
 			s.wantLoss(z, "Unlock", h.Unlock(z.Ctx()))
 		}},
+		"the context is requested late": {holdfast.WithLease(lease), func(z *fixture.Env, s *slowSinks, h holdfast.Hold) {
+			time.Sleep(2 * lease)
+			<-h.Context(context.Background()).Done()
+			s.want(z, "after the cancellation", lostMessage)
+		}},
 		"a renewal finds it": {holdfast.WithMaxHold(0), func(z *fixture.Env, s *slowSinks, h holdfast.Hold) {
 			z.Exec("FLUSHALL")
 			<-h.Context(context.Background()).Done()

@@ -1,0 +1,149 @@
+package telemetry
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/multilock"
+	"github.com/holdfast-go/holdfast/redlock"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+// These tests check that waiting for the record of a loss lets no rival in early. They use
+// holdfasttest, whose commands take no time, so a rollback is faster than any logger.
+
+// wantCancellationBeforeRivals lets lock reach its maximum hold time while the rivals wait.
+func wantCancellationBeforeRivals(t *testing.T, lock holdfast.Lock, rivals ...holdfast.Lock) {
+	t.Helper()
+	h, err := lock.Lock(t.Context(), holdfast.WithMaxHold(time.Second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	work := h.Context(t.Context())
+	var calls sync.WaitGroup
+	for _, rival := range rivals {
+		calls.Go(func() {
+			if err := rival.Do(t.Context(), func(context.Context) error {
+				if work.Err() == nil {
+					return fmt.Errorf("got %s while the holder's context was live, want it canceled first", rival.Name())
+				}
+				return nil
+			}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	calls.Wait()
+	_ = h.Unlock(t.Context()) // reports the loss
+}
+
+// The members' watchdogs find the loss at the same instant, and in a random order.
+func TestNoMemberIsReleasedWhileACancellationWaitsForTheLogger(t *testing.T) {
+	t.Parallel()
+	quorum := func(c []*holdfast.Client) holdfast.Lock {
+		return c[0].RedLock(c[0].RLock("a"), c[1].RLock("a"), c[2].RLock("a"))
+	}
+	stock := func(c []*holdfast.Client) holdfast.Lock { return c[3].RLock("stock") }
+	orders := func(c []*holdfast.Client) holdfast.Lock { return c[0].RLock("orders") }
+	for kind, parts := range map[string][]func([]*holdfast.Client) holdfast.Lock{
+		"plain": {orders}, "quorum": {quorum}, "multi": {orders, stock}, "nested": {quorum, stock},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			for range 10 {
+				synctest.Test(t, func(t *testing.T) {
+					slow := holdfast.WithLogger(slog.New(handlerFunc(func(context.Context, slog.Record) {
+						time.Sleep(2 * maxCancelDelay)
+					})))
+					var clients, peers []*holdfast.Client
+					for i := range 4 {
+						clients = append(clients, holdfasttest.NewClient(t, slow))
+						peers = append(peers, holdfasttest.NewPeer(t, clients[i]))
+					}
+					var own, rivals []holdfast.Lock
+					for _, open := range parts {
+						own, rivals = append(own, open(clients)), append(rivals, open(peers))
+					}
+					lock := own[0]
+					if len(own) > 1 {
+						lock = clients[0].MultiLock(own...)
+					}
+					wantCancellationBeforeRivals(t, lock, rivals...)
+				})
+			}
+		})
+	}
+}
+
+// A tracer from tracing.New has no relay, unlike that of a Client.
+func TestAGroupWithItsOwnTracerIsCanceledBeforeItsSpanIsExported(t *testing.T) {
+	t.Parallel()
+	for kind, open := range map[string]func(*tracing.Tracer, holdfast.Lock) holdfast.Lock{
+		"multi":  func(t *tracing.Tracer, l holdfast.Lock) holdfast.Lock { return multilock.New(t, l) },
+		"quorum": func(t *tracing.Tracer, l holdfast.Lock) holdfast.Lock { return redlock.New(t, l) },
+	} {
+		t.Run(kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var work context.Context
+				ready := make(chan struct{})
+				exporter := spanHook{fixture.NewRecorder().Spans, func(name string) {
+					if name != tracing.SpanHold {
+						return
+					}
+					<-ready
+					select {
+					case <-work.Done():
+					case <-time.After(time.Second):
+						t.Error("got a live context during the export, want it canceled")
+					}
+				}}
+				tracer, err := tracing.New(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(exporter)), nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				c := holdfasttest.NewClient(t, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+				h, err := open(tracer, c.RLock("orders")).Lock(t.Context(), holdfast.WithMaxHold(time.Second))
+				if err != nil {
+					t.Fatal(err)
+				}
+				work = h.Context(t.Context())
+				close(ready)
+				<-work.Done()
+				_ = h.Unlock(t.Context()) // reports the loss
+			})
+		})
+	}
+}
+
+// One renewal finds all the losses, and a different client logs each.
+func TestAWatchdogWaitsOnceForTheLoggersOfSeveralClients(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		gate := newGate(z)
+		clients := z.Clients(5, gate.Logger(slog.DiscardHandler))
+		canceled := make([]time.Time, len(clients)-1)
+		var holders sync.WaitGroup
+		for i, c := range clients[1:] {
+			name := fmt.Sprint("orders:", i)
+			h := z.MustLock(c.MultiLock(c.RLock(fmt.Sprint("stock:", i)), clients[0].RLock(name)))
+			work := h.Context(context.Background())
+			z.Exec("DEL", name)
+			holders.Go(func() { <-work.Done(); canceled[i] = time.Now() })
+		}
+		gate.Block()
+		holders.Wait()
+		first, last := slices.MinFunc(canceled, time.Time.Compare), slices.MaxFunc(canceled, time.Time.Compare)
+		if got := last.Sub(first); got > maxCancelDelay {
+			z.Errorf("got cancellations %v apart, want at most %v", got, maxCancelDelay)
+		}
+	})
+}
