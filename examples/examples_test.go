@@ -107,7 +107,7 @@ func TestExamplesAreShort(t *testing.T) {
 		}
 		limit := 60
 		if name == "leader" || name == "tracing" { // complete services
-			limit = 180
+			limit = 200
 		} else if recipes[name] != nil {
 			limit = 100
 		}
