@@ -10,8 +10,9 @@ import (
 //
 // Exclusion is not affected. A lock cannot expire until a margin after its trust window, and
 // the wait takes at most half of that. Err returns no nil in the meantime, and the client
-// rolls back a lost hold only after it has canceled the contexts. If the key is already gone,
-// the wait adds to a detection time that is far longer.
+// frees a lost lock only after it has canceled the contexts; see holding.Owner.Lapsed and
+// group.Hold.memberEnded. If the key is already gone, the wait adds to a detection time that
+// is far longer.
 const (
 	maxCancelDelay = 2 * time.Millisecond
 	// sharedDelayPeriod is how long later losses share the deadline of the first. It exceeds

@@ -111,10 +111,11 @@ func NthLargest[T int | time.Duration](values []T, n int) T {
 // caller's work may still be running, so they stay locked. If the member only reached the
 // end of its trust window and stays locked for the rest of its lease, so do they.
 //
-// It may be called repeatedly for a member that is a quorum hold.
+// It may be called repeatedly for a lost member.
 func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	needsRelease, lost := m.NeedsRelease(), errors.Is(cause, locking.ErrLost)
 	h.mu.Lock()
+	before := len(h.members)
 	for i, member := range h.members {
 		if member == m {
 			if i == 0 { // the usual case, given the release order; it needs no copy
@@ -154,7 +155,7 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	rest, survives := h.members, h.life.Err == nil && !h.releasing
 	notifyParent, holdLost := h.notifyParent, h.life.Loss != nil
 	h.mu.Unlock()
-	if lost && survives {
+	if lost && survives && len(rest) < before {
 		h.logMemberLoss(m, cause, len(rest))
 	}
 	// The contexts must be canceled before anything is released. That includes m, which its
@@ -204,7 +205,12 @@ func (h *Hold) LastLoss() time.Time {
 // the member and with it the hold. h.mu must not be held.
 func (h *Hold) checkExpiry() {
 	for _, m := range h.LiveMembers() {
-		_ = m.Err()
+		// The goroutine that has ended m may still be canceling an outer hold's contexts. A
+		// quorum hold reports its own end in this case.
+		_, single := m.(*holding.Hold)
+		if err := m.Err(); single && errors.Is(err, locking.ErrLost) {
+			h.memberEnded(m, err)
+		}
 	}
 }
 

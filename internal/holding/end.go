@@ -179,16 +179,25 @@ func (o *Owner) Lapsed() {
 		o.mu.Unlock()
 		return
 	}
-	release := o.endCause == nil
+	release, held := o.endCause == nil, len(o.holds)
 	ended := o.end(Expired, now)
-	release = release || len(o.holds) > 0
 	leasesOver := !now.Before(o.fixedLeaseEnd())
+	release = leasesOver && (release || len(o.holds) > 0)
 	if leasesOver {
 		o.holds = nil
 	}
+	// The cancellation may wait for the logger. Until it is done, the Unlock of an inner hold
+	// and the rollback of a reentry must leave the lock in Redis.
+	canceling := len(ended) > 0 && len(o.holds) < held
+	o.canceling = o.canceling || canceling
 	o.mu.Unlock()
 	o.notifyEnded(ended)
-	if leasesOver && release {
+	if canceling {
+		o.mu.Lock()
+		o.canceling, release = false, release || len(o.holds) == 0
+		o.mu.Unlock()
+	}
+	if release {
 		o.StartRollback()
 	}
 }

@@ -134,3 +134,6 @@ func RecentOwners(h locking.Hold) (n int) {
 	}
 	return n
 }
+
+// RollbackCount returns the hold count that a rollback of h's owner would set now.
+func RollbackCount(h locking.Hold) int { return h.(*Hold).owner.redisCount() }

@@ -53,6 +53,7 @@ type Owner struct {
 	transferring    bool // GiveAway is in progress
 	transferred     bool // GiveAway has succeeded
 	forceAnnounced  bool // see AnnounceForceUnlock
+	canceling       bool // Lapsed has removed holds whose contexts may still be live
 
 	mu sync.Mutex
 	// holds are the holds that have not been unlocked. After the owner has ended, only
@@ -230,11 +231,12 @@ func (o *Owner) HasLiveHold() bool {
 }
 
 // redisCount returns the hold count that Redis should have. A hold that is being
-// transferred counts until the transfer has finished.
+// transferred counts until the transfer has finished, and a lost one until its contexts are
+// canceled.
 func (o *Owner) redisCount() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.transferring {
+	if o.transferring || o.canceling {
 		return len(o.holds) + 1
 	}
 	return len(o.holds)

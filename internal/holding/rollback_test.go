@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -139,5 +140,23 @@ func TestARollbackThatOvertookItsAcquireIsRepeatedImmediately(t *testing.T) {
 		if got := f.holdCounts(); len(got) > 0 {
 			t.Errorf("got the holders %v, want none", got)
 		}
+	})
+}
+
+// The rollback of a failed reentry can be due while another goroutine reports the loss. A
+// multi lock's contexts are canceled in the OnEnd function of a member.
+func TestARollbackKeepsALostLockUntilItsHoldIsNotified(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, 30*time.Second)
+		h := f.must(f.ours.Lock(f.ctx()))
+		counts := make(chan int, 1)
+		h.(*holding.Hold).OnEnd(func(holding.MemberHold, error) { counts <- holding.RollbackCount(h) })
+		holding.SimulatePause(h)
+		f.wantError("Err", h.Err(), locking.ErrLost)
+		if got := <-counts; got != 1 {
+			t.Errorf("got a rollback to count %d, want 1", got)
+		}
+		f.awaitFree(time.Second)
 	})
 }

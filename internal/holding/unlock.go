@@ -206,7 +206,9 @@ func (r *release) removeHold() bool {
 		o.schedule() // the remaining holds may need no renewal
 	}
 	o.unanswered = slices.DeleteFunc(o.unanswered, backend.Send.HasOutcome)
-	r.remaining = len(rest)
+	if r.remaining = len(rest); o.canceling {
+		r.remaining++ // Lapsed releases the rest
+	}
 	return true
 }
 

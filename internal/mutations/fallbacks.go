@@ -13,7 +13,7 @@ var fallbacks = []Mutation{
 	mutate("a fair rollback ends before a late attempt", "TestAFirstAttemptThatExecutesAfterCancellation",
 		"internal/holding/rollback.go", "(u.wasHeld || sentAfterAcquires && !u.validFrom.IsZero())", "true"),
 	mutate("an expired hold is not released", "TestInvariant6AnExpiredHoldIsReleasedAndNoLongerRenewed",
-		"internal/holding/end.go", "if leasesOver && release {", "if false && release {"),
+		"internal/holding/end.go", "if release {", "if false && release {"),
 	mutate("a canceled fair waiter stays queued", "TestCallerThatGivesUpLeavesNoWaiterState",
 		"internal/engine/wait_fair.go", "if h == nil && w.mayBeQueued &&", "if false &&"),
 	mutate("a canceled waiter stays in the advisory queue", "TestACanceledWaiterLeavesTheQueueBeforeItReturns",

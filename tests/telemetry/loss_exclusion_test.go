@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -23,51 +24,29 @@ import (
 // These tests check that waiting for the record of a loss lets no rival in early. They use
 // holdfasttest, whose commands take no time, so a rollback is faster than any logger.
 
-// wantCancellationBeforeRivals lets lock reach its maximum hold time while the rivals wait.
-func wantCancellationBeforeRivals(t *testing.T, lock holdfast.Lock, rivals ...holdfast.Lock) {
-	t.Helper()
-	h, err := lock.Lock(t.Context(), holdfast.WithMaxHold(time.Second))
-	if err != nil {
-		t.Fatal(err)
-	}
-	work := h.Context(t.Context())
-	var calls sync.WaitGroup
-	for _, rival := range rivals {
-		calls.Go(func() {
-			if err := rival.Do(t.Context(), func(context.Context) error {
-				if work.Err() == nil {
-					return fmt.Errorf("got %s while the holder's context was live, want it canceled first", rival.Name())
-				}
-				return nil
-			}); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	calls.Wait()
-	_ = h.Unlock(t.Context()) // reports the loss
-}
+// A lockOn creates a lock from four clients with separate servers.
+type lockOn func([]*holdfast.Client) holdfast.Lock
 
-// The members' watchdogs find the loss at the same instant, and in a random order.
-func TestNoMemberIsReleasedWhileACancellationWaitsForTheLogger(t *testing.T) {
-	t.Parallel()
+// forEachShape calls test with a lock whose clients have slow loggers, and with a rival's lock
+// for each of its parts. It repeats that, because the watchdogs run in a random order.
+func forEachShape(t *testing.T, test func(t *testing.T, lock holdfast.Lock, rivals []holdfast.Lock)) {
 	quorum := func(c []*holdfast.Client) holdfast.Lock {
 		return c[0].RedLock(c[0].RLock("a"), c[1].RLock("a"), c[2].RLock("a"))
 	}
 	stock := func(c []*holdfast.Client) holdfast.Lock { return c[3].RLock("stock") }
 	orders := func(c []*holdfast.Client) holdfast.Lock { return c[0].RLock("orders") }
-	for kind, parts := range map[string][]func([]*holdfast.Client) holdfast.Lock{
+	slow := holdfast.WithLogger(slog.New(handlerFunc(func(context.Context, slog.Record) {
+		time.Sleep(2 * maxCancelDelay)
+	})))
+	for shape, parts := range map[string][]lockOn{
 		"plain": {orders}, "quorum": {quorum}, "multi": {orders, stock}, "nested": {quorum, stock},
 	} {
-		t.Run(kind, func(t *testing.T) {
+		t.Run(shape, func(t *testing.T) {
 			for range 10 {
 				synctest.Test(t, func(t *testing.T) {
-					slow := holdfast.WithLogger(slog.New(handlerFunc(func(context.Context, slog.Record) {
-						time.Sleep(2 * maxCancelDelay)
-					})))
 					var clients, peers []*holdfast.Client
 					for i := range 4 {
-						clients = append(clients, holdfasttest.NewClient(t, slow))
+						clients = append(clients, holdfasttest.NewClient(t, slow, holdfast.WithWatchdogTimeout(time.Second)))
 						peers = append(peers, holdfasttest.NewPeer(t, clients[i]))
 					}
 					var own, rivals []holdfast.Lock
@@ -78,11 +57,77 @@ func TestNoMemberIsReleasedWhileACancellationWaitsForTheLogger(t *testing.T) {
 					if len(own) > 1 {
 						lock = clients[0].MultiLock(own...)
 					}
-					wantCancellationBeforeRivals(t, lock, rivals...)
+					test(t, lock, rivals)
 				})
 			}
 		})
 	}
+}
+
+// holdBriefly returns a hold that is lost after one lease of a second.
+func holdBriefly(ctx context.Context, t *testing.T, lock holdfast.Lock, option holdfast.AcquireOption) holdfast.Hold {
+	t.Helper()
+	h, err := lock.Lock(ctx, option)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = h.Unlock(context.Background()) }) // reports the loss
+	return h
+}
+
+var noRenewal, fixedLease = holdfast.WithMaxHold(time.Millisecond), holdfast.WithLease(time.Second)
+
+// whileLogging is when the cancellation of a brief hold is waiting for the logger.
+const whileLogging = 990*time.Millisecond + maxCancelDelay/2
+
+// wantCancellationBeforeRivals checks that each rival gets its lock after work is canceled,
+// but before the lease has expired.
+func wantCancellationBeforeRivals(work context.Context, t *testing.T, rivals []holdfast.Lock) {
+	t.Helper()
+	var calls sync.WaitGroup
+	for _, rival := range rivals {
+		calls.Go(func() {
+			if err := rival.Do(t.Context(), func(context.Context) error {
+				if work.Err() == nil {
+					return fmt.Errorf("got %s while the holder's context was live, want it canceled first", rival.Name())
+				}
+				return nil
+			}, holdfast.WithWait(whileLogging+2*maxCancelDelay)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	calls.Wait()
+}
+
+func TestNoMemberIsReleasedWhileACancellationWaitsForTheLogger(t *testing.T) {
+	t.Parallel()
+	forEachShape(t, func(t *testing.T, lock holdfast.Lock, rivals []holdfast.Lock) {
+		work := holdBriefly(t.Context(), t, lock, noRenewal).Context(t.Context())
+		wantCancellationBeforeRivals(work, t, rivals)
+	})
+}
+
+// The fixed lease keeps the inner hold in Redis after the loss, so its Unlock sends a release.
+func TestAnInnerUnlockKeepsTheLockWhileACancellationWaitsForTheLogger(t *testing.T) {
+	t.Parallel()
+	forEachShape(t, func(t *testing.T, lock holdfast.Lock, rivals []holdfast.Lock) {
+		work := holdBriefly(t.Context(), t, lock, noRenewal).Context(t.Context())
+		inner := holdBriefly(work, t, lock, fixedLease)
+		time.AfterFunc(whileLogging, func() { _ = inner.Unlock(context.Background()) })
+		wantCancellationBeforeRivals(work, t, rivals)
+	})
+}
+
+func TestAnInnerHoldReportsItsLossWhileACancellationWaitsForTheLogger(t *testing.T) {
+	t.Parallel()
+	forEachShape(t, func(t *testing.T, lock holdfast.Lock, _ []holdfast.Lock) {
+		work := holdBriefly(t.Context(), t, lock, fixedLease).Context(t.Context())
+		inner := holdBriefly(work, t, lock, fixedLease)
+		if time.Sleep(whileLogging); !errors.Is(inner.Err(), holdfast.ErrLost) {
+			t.Errorf("got %v after the trust window, want ErrLost", inner.Err())
+		}
+	})
 }
 
 // A tracer from tracing.New has no relay, unlike that of a Client.
