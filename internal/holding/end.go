@@ -187,9 +187,14 @@ func (o *Owner) Lapsed() {
 		o.holds = nil
 	}
 	// The cancellation may wait for the logger. Until it is done, the Unlock of an inner hold
-	// and the rollback of a reentry must leave the lock in Redis.
-	canceling := len(ended) > 0 && len(o.holds) < held
-	o.canceling = o.canceling || canceling
+	// and the rollback of a reentry must leave the lock in Redis. Such an Unlock would also
+	// drop an outer hold whose fixed lease has expired in the meantime.
+	canceling := len(ended) > 0 && (held > 1 || len(o.holds) < held)
+	if canceling {
+		o.canceling = true
+		o.backend.Background.Add() // Close waits for the rollback
+		defer o.backend.Background.Remove()
+	}
 	o.mu.Unlock()
 	o.notifyEnded(ended)
 	if canceling {

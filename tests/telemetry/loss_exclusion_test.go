@@ -24,6 +24,10 @@ import (
 // These tests check that waiting for the record of a loss lets no rival in early. They use
 // holdfasttest, whose commands take no time, so a rollback is faster than any logger.
 
+var slowLogger = holdfast.WithLogger(slog.New(handlerFunc(func(context.Context, slog.Record) {
+	time.Sleep(2 * maxCancelDelay)
+})))
+
 // A lockOn creates a lock from four clients with separate servers.
 type lockOn func([]*holdfast.Client) holdfast.Lock
 
@@ -35,9 +39,6 @@ func forEachShape(t *testing.T, test func(t *testing.T, lock holdfast.Lock, riva
 	}
 	stock := func(c []*holdfast.Client) holdfast.Lock { return c[3].RLock("stock") }
 	orders := func(c []*holdfast.Client) holdfast.Lock { return c[0].RLock("orders") }
-	slow := holdfast.WithLogger(slog.New(handlerFunc(func(context.Context, slog.Record) {
-		time.Sleep(2 * maxCancelDelay)
-	})))
 	for shape, parts := range map[string][]lockOn{
 		"plain": {orders}, "quorum": {quorum}, "multi": {orders, stock}, "nested": {quorum, stock},
 	} {
@@ -46,7 +47,7 @@ func forEachShape(t *testing.T, test func(t *testing.T, lock holdfast.Lock, riva
 				synctest.Test(t, func(t *testing.T) {
 					var clients, peers []*holdfast.Client
 					for i := range 4 {
-						clients = append(clients, holdfasttest.NewClient(t, slow, holdfast.WithWatchdogTimeout(time.Second)))
+						clients = append(clients, holdfasttest.NewClient(t, slowLogger, holdfast.WithWatchdogTimeout(time.Second)))
 						peers = append(peers, holdfasttest.NewPeer(t, clients[i]))
 					}
 					var own, rivals []holdfast.Lock
@@ -64,8 +65,8 @@ func forEachShape(t *testing.T, test func(t *testing.T, lock holdfast.Lock, riva
 	}
 }
 
-// holdBriefly returns a hold that is lost after one lease of a second.
-func holdBriefly(ctx context.Context, t *testing.T, lock holdfast.Lock, option holdfast.AcquireOption) holdfast.Hold {
+// mustLock returns a hold that is unlocked when the test ends.
+func mustLock(ctx context.Context, t *testing.T, lock holdfast.Lock, option holdfast.AcquireOption) holdfast.Hold {
 	t.Helper()
 	h, err := lock.Lock(ctx, option)
 	if err != nil {
@@ -75,9 +76,10 @@ func holdBriefly(ctx context.Context, t *testing.T, lock holdfast.Lock, option h
 	return h
 }
 
+// With either option, a hold is lost after one lease of a second.
 var noRenewal, fixedLease = holdfast.WithMaxHold(time.Millisecond), holdfast.WithLease(time.Second)
 
-// whileLogging is when the cancellation of a brief hold is waiting for the logger.
+// whileLogging is when the cancellation of such a hold is waiting for the logger.
 const whileLogging = 990*time.Millisecond + maxCancelDelay/2
 
 // wantCancellationBeforeRivals checks that each rival gets its lock after work is canceled,
@@ -103,7 +105,7 @@ func wantCancellationBeforeRivals(work context.Context, t *testing.T, rivals []h
 func TestNoMemberIsReleasedWhileACancellationWaitsForTheLogger(t *testing.T) {
 	t.Parallel()
 	forEachShape(t, func(t *testing.T, lock holdfast.Lock, rivals []holdfast.Lock) {
-		work := holdBriefly(t.Context(), t, lock, noRenewal).Context(t.Context())
+		work := mustLock(t.Context(), t, lock, noRenewal).Context(t.Context())
 		wantCancellationBeforeRivals(work, t, rivals)
 	})
 }
@@ -112,18 +114,52 @@ func TestNoMemberIsReleasedWhileACancellationWaitsForTheLogger(t *testing.T) {
 func TestAnInnerUnlockKeepsTheLockWhileACancellationWaitsForTheLogger(t *testing.T) {
 	t.Parallel()
 	forEachShape(t, func(t *testing.T, lock holdfast.Lock, rivals []holdfast.Lock) {
-		work := holdBriefly(t.Context(), t, lock, noRenewal).Context(t.Context())
-		inner := holdBriefly(work, t, lock, fixedLease)
+		work := mustLock(t.Context(), t, lock, noRenewal).Context(t.Context())
+		inner := mustLock(work, t, lock, fixedLease)
 		time.AfterFunc(whileLogging, func() { _ = inner.Unlock(context.Background()) })
 		wantCancellationBeforeRivals(work, t, rivals)
+	})
+}
+
+// The inner hold moves the end of the trust window to just before the end of the outer lease.
+func TestALeaseThatEndsWhileACancellationWaitsForTheLoggerKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	forEachShape(t, func(t *testing.T, lock holdfast.Lock, rivals []holdfast.Lock) {
+		work := mustLock(t.Context(), t, lock, fixedLease).Context(t.Context())
+		time.Sleep(10500 * time.Microsecond)
+		inner := mustLock(work, t, lock, fixedLease)
+		time.AfterFunc(whileLogging, func() { _ = inner.Unlock(context.Background()) })
+		for _, rival := range rivals {
+			h := mustLock(t.Context(), t, rival, holdfast.WithWait(time.Minute))
+			if work.Err() == nil {
+				t.Errorf("got %s while the holder's context was live, want it canceled first", h.Name())
+			}
+		}
+	})
+}
+
+func TestCloseWaitsForAReleaseThatFollowsACancellation(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		slow := holdfasttest.NewClient(t, slowLogger, holdfast.WithWatchdogTimeout(time.Second))
+		fast := holdfasttest.NewClient(t, holdfast.WithLogger(slog.New(slog.DiscardHandler)), holdfast.WithWatchdogTimeout(time.Second))
+		peer := holdfasttest.NewPeer(t, fast)
+		outer := mustLock(t.Context(), t, slow.MultiLock(slow.RLock("orders"), fast.RLock("stock")), noRenewal)
+		inner := mustLock(outer.Context(t.Context()), t, fast.RLock("stock"), fixedLease)
+		time.Sleep(whileLogging)
+		_ = inner.Unlock(t.Context()) // reports the loss
+		_ = fast.Close()
+		if locked, err := peer.RLock("stock").IsLocked(t.Context()); locked || err != nil {
+			t.Errorf("IsLocked after Close: got %v and %v, want false and nil", locked, err)
+		}
 	})
 }
 
 func TestAnInnerHoldReportsItsLossWhileACancellationWaitsForTheLogger(t *testing.T) {
 	t.Parallel()
 	forEachShape(t, func(t *testing.T, lock holdfast.Lock, _ []holdfast.Lock) {
-		work := holdBriefly(t.Context(), t, lock, fixedLease).Context(t.Context())
-		inner := holdBriefly(work, t, lock, fixedLease)
+		work := mustLock(t.Context(), t, lock, fixedLease).Context(t.Context())
+		inner := mustLock(work, t, lock, fixedLease)
 		if time.Sleep(whileLogging); !errors.Is(inner.Err(), holdfast.ErrLost) {
 			t.Errorf("got %v after the trust window, want ErrLost", inner.Err())
 		}
