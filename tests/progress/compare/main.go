@@ -38,7 +38,7 @@ func defaultSeeds() []uint64 {
 	for i := range uint64(progress.Disturbances) {
 		seeds = append(seeds, progress.FirstOrdinarySeed+i, progress.FirstOrdinaryMultiSeed+i)
 	}
-	return seeds
+	return append(seeds, progress.FirstOrdinarySeed+91) // a move of Redis with many names
 }
 
 func main() {
