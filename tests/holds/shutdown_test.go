@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
@@ -84,21 +86,29 @@ func TestCloseEndsWaitsAndHoldsButReleasesNothing(t *testing.T) {
 	})
 }
 
-// The client has a hold, a waiter and a pending rollback when it is closed. Close returns
-// nil, and the waiter gets ErrClosed.
-func TestCloseReturnsWithinFiveSecondsIfRedisIsUnresponsive(t *testing.T) {
+// The client has a hold, a waiter, an observer and a pending rollback when it is closed. Both
+// pub/sub managers are reconnecting by then. Close returns nil, and the waiter gets ErrClosed.
+func TestCloseReturnsWithinThreeSecondsIfRedisIsUnresponsive(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
+		z.Client = z.NewClient(z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = time.Minute }))
+		z.Lock = z.Client.RLock("orders")
 		z.MustLock(z.Client.RLock("other orders"))
 		z.MustLock(z.Other)
 		w := z.StartSubscribedWaiter(z.Lock)
+		go func() {
+			for range holdfast.Observe(z.Context(), z.Lock) {
+			}
+		}()
+		time.Sleep(time.Second)
 		z.Proxy.BlackHole(true)
+		time.Sleep(4500 * time.Millisecond)
 		_, err := z.Client.RLock("more orders").TryLock(z.Ctx(), 50*time.Millisecond, 0) // starts a rollback
 		z.WantRefusal("TryLock", err)
 		start := time.Now()
 		z.WantError("Close", z.Client.Close(), nil)
-		z.WantWithin(5*time.Second, "Close", start)
+		z.WantWithin(3100*time.Millisecond, "Close", start)
 		z.Await(fixture.CancelLatency, "the waiter has returned", w.Done)
 		z.WantError("the waiter", w.Err, holdfast.ErrClosed)
 	})
