@@ -1,91 +1,16 @@
 package network
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
-	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
-
-// A staticCluster makes standalone servers look like a cluster, because real nodes do not work
-// in virtual time. Its clients' connections turn CLUSTER SLOTS into a script that returns the
-// slot map. The tag {b} is in the first shard, and {a} in the second.
-type staticCluster struct {
-	*fixture.Env
-	shards  atomic.Pointer[[2][]*redistest.Server] // each begins with its master
-	queries atomic.Int64                           // how often CLUSTER SLOTS was sent
-
-	readTimeout time.Duration
-}
-
-func newStaticCluster(t *testing.T) *staticCluster {
-	c := &staticCluster{Env: &fixture.Env{T: t}}
-	c.shards.Store(&[2][]*redistest.Server{
-		{redistest.Start(t), redistest.Start(t)}, {redistest.Start(t), redistest.Start(t)},
-	})
-	return c
-}
-
-// dial returns a cluster client with go-redis's default timeouts, unless c.readTimeout is set.
-func (c *staticCluster) dial() *redis.ClusterClient {
-	rdb := redistest.NewClusterClient(&redis.ClusterOptions{
-		Addrs: []string{c.shards.Load()[1][0].Addr()}, ReadTimeout: c.readTimeout,
-		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := simnet.Dial(ctx, network, addr)
-			return staticConn{conn, c}, err
-		},
-	})
-	c.Cleanup(func() { _ = rdb.Close() })
-	return rdb
-}
-
-type staticConn struct {
-	net.Conn
-	cluster *staticCluster
-}
-
-func (c staticConn) Write(request []byte) (int, error) {
-	if !bytes.Equal(request, []byte("*2\r\n$7\r\ncluster\r\n$5\r\nslots\r\n")) {
-		return c.Conn.Write(request)
-	}
-	c.cluster.queries.Add(1)
-	source := "return {"
-	for i, shard := range c.cluster.shards.Load() {
-		source += fmt.Sprintf("{%d, %d", i*keys.Slots/2, (i+1)*keys.Slots/2-1)
-		for _, node := range shard {
-			host, port, _ := strings.Cut(node.Addr(), ":")
-			source += fmt.Sprintf(", {%q, %s, %[2]q}", host, port)
-		}
-		source += "},"
-	}
-	_, err := fmt.Fprintf(c.Conn, "*3\r\n$4\r\neval\r\n$%d\r\n%s}\r\n$1\r\n0\r\n", len(source)+1, source)
-	return len(request), err
-}
-
-// clusterClients are the ways in which an application passes its cluster client.
-var clusterClients = map[string]func(z *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient{
-	"new": func(_ *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient { return rdb },
-	"wrapped": func(_ *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient {
-		return fixture.WrappedClient{UniversalClient: rdb}
-	},
-	"used before": func(z *fixture.Env, rdb *redis.ClusterClient) redis.UniversalClient {
-		z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil)
-		return rdb
-	},
-}
 
 // A host freezes with the master of one shard and the replica of the other. go-redis asks the
 // nodes for the slot map in random order, so some clients begin with a frozen one.

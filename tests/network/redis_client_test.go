@@ -3,7 +3,6 @@ package network
 import (
 	"context"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -12,9 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -98,22 +95,8 @@ func TestNotificationsArriveWithAnOwnSlotMap(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"new", "wrapped"} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
-			z := &fixture.Env{T: t}
-			slots := []redis.ClusterSlot{
-				{End: keys.Slots/2 - 1, Nodes: []redis.ClusterNode{{Addr: redistest.Start(t).Addr()}}},
-				{Start: keys.Slots / 2, End: keys.Slots - 1, Nodes: []redis.ClusterNode{{Addr: redistest.Start(t).Addr()}}},
-			}
-			connect := func() *holdfast.Client {
-				rdb := redistest.NewClusterClient(&redis.ClusterOptions{
-					ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
-					Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
-						_, port, _ := net.SplitHostPort(addr) // go-redis drops a loopback host
-						return simnet.Dial(ctx, network, "127.0.0.1:"+port)
-					},
-				})
-				t.Cleanup(func() { _ = rdb.Close() })
-				return z.NewClient(clusterClients[name](z, rdb))
-			}
+			z := newStaticCluster(t)
+			connect := func() *holdfast.Client { return z.NewClient(clusterClients[name](z.Env, z.dialWithOwnSlotMap())) }
 			holder, waiter := connect(), connect()
 			names := []string{"{a}1", "{b}1", "{a}2", "{b}2", "{a}3", "{b}3"} // on both servers
 			var holds []holdfast.Hold
