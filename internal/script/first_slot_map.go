@@ -22,11 +22,16 @@ const (
 	firstMapTimeout = time.Second
 )
 
-// firstMap is the state of the wait for the first slot map.
-type firstMap struct {
-	calls   atomic.Int64    // that have arrived without a map
-	ended   context.Context // done once the map is known, or a load has failed or timed out
-	endWait context.CancelFunc
+// A mapWait is the wait of a burst of calls for the first slot map.
+type mapWait struct {
+	calls atomic.Int64    // that have arrived without a map
+	ended context.Context // done once the map is known, or a load has failed or timed out
+	end   context.CancelFunc
+}
+
+func newMapWait() *mapWait {
+	ended, end := context.WithCancel(context.Background())
+	return &mapWait{ended: ended, end: end}
 }
 
 // AwaitSlots must precede the start of a call. It returns how long it has waited, which is 0
@@ -35,26 +40,30 @@ func (t *Topology) AwaitSlots(ctx context.Context, stop <-chan struct{}) time.Du
 	if t.nodes == nil || t.slotsKnown.Load() {
 		return 0
 	}
-	switch n := t.firstMap.calls.Add(1); {
+	wait := t.mapWait.Load()
+	switch n := wait.calls.Add(1); {
 	case n <= earlyCalls:
 		return 0
 	case n <= 2*earlyCalls:
-		go t.loadSlots() // bounded by the Redis client's timeouts
+		go t.loadSlots(wait) // bounded by the Redis client's timeouts
 	}
 	start := time.Now()
 	select {
-	case <-t.firstMap.ended.Done():
+	case <-wait.ended.Done():
 	case <-ctx.Done():
 	case <-stop:
 	}
 	return time.Since(start)
 }
 
-// loadSlots loads the slot map and ends the wait. After a failure, the calls report the cause.
-func (t *Topology) loadSlots() {
-	defer t.firstMap.endWait()
-	defer time.AfterFunc(firstMapTimeout, t.firstMap.endWait).Stop()
+// loadSlots loads the slot map and ends the wait. After a failure, the calls go on to report
+// the cause, and a later burst waits again.
+func (t *Topology) loadSlots(wait *mapWait) {
+	defer wait.end()
+	defer time.AfterFunc(firstMapTimeout, wait.end).Stop()
 	if _, err := t.nodeOf(""); err == nil || strings.Contains(err.Error(), masterNotOnline) {
 		t.noteSlotsKnown()
+	} else {
+		t.mapWait.CompareAndSwap(wait, newMapWait())
 	}
 }

@@ -42,10 +42,11 @@ func wantWait(t *testing.T, got, want time.Duration) {
 func TestTheWaitForTheFirstSlotMapEndsWithItsLoad(t *testing.T) {
 	for name, test := range map[string]struct {
 		delay, want time.Duration
+		wantLater   time.Duration // in the next burst
 		err         error
 	}{
 		"success": {delay: 30 * time.Millisecond, want: 30 * time.Millisecond},
-		"failure": {delay: 30 * time.Millisecond, want: 30 * time.Millisecond, err: errors.New("no route")},
+		"failure": {delay: 30 * time.Millisecond, want: 30 * time.Millisecond, wantLater: 30 * time.Millisecond, err: errors.New("no route")},
 		"hang":    {delay: time.Minute, want: time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -56,7 +57,10 @@ func TestTheWaitForTheFirstSlotMapEndsWithItsLoad(t *testing.T) {
 					wg.Go(func() { wantWait(t, topology.AwaitSlots(t.Context(), nil), test.want) })
 				}
 				wg.Wait()
-				wantWait(t, topology.AwaitSlots(t.Context(), nil), 0)
+				for range earlyCalls {
+					wantWait(t, topology.AwaitSlots(t.Context(), nil), 0)
+				}
+				wantWait(t, topology.AwaitSlots(t.Context(), nil), test.wantLater)
 			})
 		})
 	}

@@ -53,7 +53,7 @@ func countWorkers(rdb redis.UniversalClient) (peak *atomic.Int64) {
 	return peak
 }
 
-// concurrently runs call for n names at once.
+// concurrently runs call for each of n names in its own goroutine.
 func concurrently(n int, call func(name string)) {
 	var wg sync.WaitGroup
 	for i := range n {
