@@ -27,6 +27,8 @@ type Traits struct {
 	Side waitline.Side
 	// Weight is the number of permits per hold of a semaphore.
 	Weight int
+	// Size is the configured number of permits of a semaphore, or 0. Redis may have another.
+	Size int
 	// ReleasedByID means that any process may release single permits of a hold.
 	ReleasedByID bool
 

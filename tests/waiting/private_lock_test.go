@@ -108,3 +108,27 @@ func TestAMultiLockThatItsOwnClientBlocksPassesAFullWindow(t *testing.T) {
 		z.AwaitAndUnlock(500*time.Millisecond, w)
 	})
 }
+
+// The client's own permit does not explain a refusal, because another client has the second.
+func TestASharedSemaphoreWaitsInTheWindow(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		slow, _ := useSlowClient(z, 40*time.Millisecond)
+		open := func(c *holdfast.Client) fixture.AcquireFunc {
+			return fixture.AcquirePermits(c.Semaphore("pool", holdfast.WithInitialPermits(2)).Acquire, 1)
+		}
+		_, err := open(z.Client)(z.Context())
+		z.WantError("the own permit", err, nil)
+		theirs, err := open(z.DirectClient())(z.Context())
+		z.WantError("the other permit", err, nil)
+		startBacklog(z, 300, slow)
+		w := z.StartAcquire(open(z.Client), holdfast.WithWait(20*time.Second))
+		time.Sleep(400 * time.Millisecond)
+		z.MustUnlock(theirs)
+		select {
+		case <-w.Done:
+			z.Error("got the permit within 500ms, want a wait behind the other attempts")
+		case <-time.After(500 * time.Millisecond):
+			z.AwaitAndUnlock(6*time.Second, w)
+		}
+	})
+}
