@@ -32,6 +32,10 @@ type staticCluster struct {
 	noPolicies bool
 }
 
+// staticPoolSize suffices for thousands of calls that are not batched, because go-redis cannot
+// wait for a connection in virtual time.
+const staticPoolSize = 8192
+
 func newStaticCluster(t *testing.T) *staticCluster {
 	c := &staticCluster{Env: &fixture.Env{T: t}}
 	c.shards.Store(&[2][]*redistest.Server{
@@ -44,6 +48,7 @@ func newStaticCluster(t *testing.T) *staticCluster {
 func (c *staticCluster) dial() *redis.ClusterClient {
 	rdb := redistest.NewClusterClient(&redis.ClusterOptions{
 		Addrs: []string{c.shards.Load()[1][0].Addr()}, ReadTimeout: c.readTimeout, DisableRoutingPolicies: c.noPolicies,
+		PoolSize: staticPoolSize,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := simnet.Dial(ctx, network, addr)
 			return staticConn{conn, c}, err
@@ -66,6 +71,7 @@ func (c *staticCluster) dialWithOwnSlotMap() *redis.ClusterClient {
 			}
 			return slots, nil
 		},
+		PoolSize: staticPoolSize,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(addr) // go-redis drops a loopback host
 			return simnet.Dial(ctx, network, "127.0.0.1:"+port)

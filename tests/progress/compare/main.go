@@ -38,7 +38,10 @@ func defaultSeeds() []uint64 {
 	for i := range uint64(progress.Disturbances) {
 		seeds = append(seeds, progress.FirstOrdinarySeed+i, progress.FirstOrdinaryMultiSeed+i)
 	}
-	return append(seeds, progress.FirstOrdinarySeed+91) // a move of Redis with many names
+	return append(seeds,
+		progress.FirstServiceSeed+43,  // multi locks with a long wait
+		progress.FirstOrdinarySeed+91, // a move of Redis with many names
+	)
 }
 
 func main() {
