@@ -231,14 +231,14 @@ func TestMultiLocksServeOrdinaryLoadsAsNestedLocksDo(t *testing.T) {
 }
 
 // Requests take up to 71 ms, which looks like a lasting backlog. Without any rule for a backlog,
-// 1.5% of the calls fail, and 4% if all repeated attempts wait for the window.
+// 1.5% of the calls fail, and 3 to 4% if all repeated attempts wait for the window.
 func TestJitterRarelyDelaysRepeatedAttempts(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const seed = FirstOrdinarySeed
-		if o := play(t, drawOrdinary(seed), seed).report().Classes[single]; 100*o.Failed > 3*o.Calls() {
-			t.Errorf("got %v, want at most 3%% failed", o)
+		if o := play(t, drawOrdinary(seed), seed).report().Classes[single]; o.Failed > o.Calls()/40 {
+			t.Errorf("got %v, want at most 2.5%% failed", o)
 		}
 	})
 }
