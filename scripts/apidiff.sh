@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 . scripts/build-flags.sh
 export GOWORK=off LC_ALL=C
 go=${GO:-go} module=github.com/holdfast-go/holdfast list=api/apidiff.txt
-released=(2a15b28 03cc1ee 6953d00 3f67a09 d36a7e5c d9c84ae0 89d3443a)
+released=(2a15b28 03cc1ee 6953d00 3f67a09 d36a7e5c d9c84ae0 89d3443a 20c4e6ac)
 apidiff=$("$go" -C scripts/tools tool -n apidiff)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
