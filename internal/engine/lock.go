@@ -73,21 +73,24 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 		return nil, &locking.LockError{Op: "acquire", Name: l.resource.Name, Err: err}
 	}
 	defer a.end() // also runs if the caller's tracer or ctx panics
+	result := outcome{kind: needsOwner}
+	if err := a.prepare(); err != nil {
+		result = failedWith(err)
+	} else if outer != nil {
+		result = a.reenter(outer)
+	}
 	var h *holding.Hold
-	err = a.prepare()
-	for h == nil && err == nil {
-		switch {
-		case outer != nil:
-			// reenter returns nil, nil if the owner has unlocked all of its holds. The
-			// next iteration then acquires as a new owner.
-			h, err = a.reenter(outer)
-		case a.singleAttempt:
-			h, err = a.attemptOnce()
-		case l.resource.Polling != nil:
-			h, _, err = a.poll(l.newPollingPolicy())
-		case l.resource.Fair:
-			h, err = a.wait(a.newFairWaiter())
-		default:
+	switch {
+	case result.kind != needsOwner:
+		h, err = result.hold, result.err
+	case a.singleAttempt:
+		h, err = a.attemptOnce()
+	case l.resource.Polling != nil:
+		h, _, err = a.poll(l.newPollingPolicy())
+	case l.resource.Fair:
+		h, err = a.wait(a.newFairWaiter())
+	default:
+		for {
 			// Under contention, most goroutines block in follow. It is called here
 			// rather than deeper in the call chain, so that a goroutine that does little
 			// else fits in the minimum stack of 2 KB. The runtime keeps half of that
@@ -97,11 +100,11 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 				a.waiter.follow()
 			}
 			h, err = a.wait(a.waiter)
-			if err != nil && a.watch.startOvertaking(a) {
-				err = nil // the next iteration waits again
+			// Only a reader that is told to overtake writers waits again.
+			if err == nil || !a.watch.startOvertaking(a) {
+				break
 			}
 		}
-		outer = nil
 	}
 	err = a.watch.Explain(err)
 	if a.backend.Tracer != nil {

@@ -26,8 +26,9 @@ type request interface {
 	reentered() *holding.Owner
 }
 
-// attempt makes one attempt to acquire the lock. It returns nil, nil if the lock is busy.
-func (a *acquisition) attempt(r request) (*holding.Hold, error) {
+// attempt makes one attempt to acquire the lock. Its outcome is acquired, lockBusy or
+// failed.
+func (a *acquisition) attempt(r request) outcome {
 	a.span.Attempt()
 	o, op := a.opOf(r)
 	stop := a.backend.Closed
@@ -42,11 +43,18 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	switch {
 	case err != nil:
 		_, err = a.backend.Classify(err) // the loops get the decision from backend.CanRetry
-		return nil, a.lock.explainWrongType(err)
+		return failedWith(a.lock.explainWrongType(err))
 	case !reply.Acquired():
-		return nil, a.checkKeyIsLock()
+		if err := a.checkKeyIsLock(); err != nil {
+			return failedWith(err)
+		}
+		return outcome{kind: lockBusy}
 	}
-	return a.createHold(r, o, result.Sent)
+	h, err := a.createHold(r, o, result.Sent)
+	if err != nil {
+		return failedWith(err)
+	}
+	return acquiredAs(h)
 }
 
 // opOf returns the operation for r's next attempt, marked so that its success is confirmed

@@ -125,8 +125,8 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 	defer a.end()
 	var h *holding.Hold
 	if err = a.prepare(); err == nil {
-		h, err = a.attempt(&takeUpRequest{initialAcquire{a: a}, token.id})
-		if err != nil && !errors.Is(err, locking.ErrLost) {
+		result := a.attempt(&takeUpRequest{initialAcquire{a: a}, token.id})
+		if h, err = result.hold, result.err; err != nil && !errors.Is(err, locking.ErrLost) {
 			err = a.waitError(false, err)
 		}
 	}

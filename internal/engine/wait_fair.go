@@ -114,15 +114,15 @@ func (w *fairWaiter) discard() {}
 
 // await blocks until the next attempt is due. It never returns a hold, because fair locks
 // have no local handoff.
-func (w *fairWaiter) await() (*holding.Hold, error) {
+func (w *fairWaiter) await() outcome {
 	w.mu.Lock()
 	queued := !w.state.receivedAt.IsZero()
 	w.mu.Unlock()
 	switch {
 	case !queued:
-		return nil, nil
+		return outcome{kind: attemptDue}
 	case w.timeliness == gaveWay:
-		return nil, w.a.sitOut(w)
+		return failedWith(w.a.sitOut(w))
 	}
 	if w.sub == nil {
 		w.a.backend.ScheduleScan()
@@ -141,11 +141,12 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 			}
 		}
 		if retryNow {
-			return nil, nil
+			return outcome{kind: attemptDue}
 		}
-		attemptDue, err := w.sleep(retryAt, untilLate)
-		if attemptDue || err != nil {
-			return nil, err
+		if isDue, err := w.sleep(retryAt, untilLate); err != nil {
+			return failedWith(err)
+		} else if isDue {
+			return outcome{kind: attemptDue}
 		}
 	}
 }
@@ -237,7 +238,7 @@ func (w *fairWaiter) signalStateChanged() {
 
 // sleep blocks until retryAt or a notification. It returns false if it was interrupted by
 // stateChanged or untilLate has passed, in which case the caller must read the state again.
-func (w *fairWaiter) sleep(retryAt time.Time, untilLate time.Duration) (attemptDue bool, err error) {
+func (w *fairWaiter) sleep(retryAt time.Time, untilLate time.Duration) (isDue bool, err error) {
 	a := w.a
 	delay := max(time.Until(retryAt)+rand.N(backend.MinPollInterval), backend.MinPollInterval)
 	timer := time.NewTimer(min(delay, untilLate))

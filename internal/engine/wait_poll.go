@@ -44,21 +44,17 @@ func (a *acquisition) poll(policy backoff.BackOff) (h *holding.Hold, waited bool
 	defer r.removeMarker()
 	for {
 		retry.LastAttempt = time.Now()
-		if a.batch != nil {
-			h, err = a.attemptBatch(r)
-		} else {
-			h, err = a.attempt(r)
-		}
 		keepWaiting := false
-		switch {
-		case h != nil:
+		switch result := a.attemptInWait(r); result.kind {
+		case acquired:
 			waited, _ = retry.LastOutcome()
-			return h, waited, nil
-		case backend.CanRetry(err) && !a.endsWait(err):
-			keepWaiting = retry.WaitToRetryShared(a.waitCtx, err, a.sharedOr(nil))
-		case err != nil:
-			return nil, false, err
-		default:
+			return result.hold, waited, nil
+		case failed:
+			if !backend.CanRetry(result.err) || a.endsWait(result.err) {
+				return nil, false, result.err
+			}
+			keepWaiting = retry.WaitToRetryShared(a.waitCtx, result.err, a.sharedOr(nil))
+		case lockBusy:
 			retry.RecordBusy()
 			a.span.Waiting()
 			pause := retry.NextPoll(a.ctx, a.waitCtx, policy, a.timeToPoll())
