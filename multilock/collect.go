@@ -11,11 +11,56 @@ import (
 	"github.com/holdfast-go/holdfast/internal/group"
 )
 
-// This file has how a call acquires members that are never all free at once.
+// This file has when and how a call acquires members that are never all free at once.
 //
 // It uses the same attempts and waits as any other call, and its holds stay provisional, so
 // exclusion does not depend on it. While it waits for a member, it keeps only those that
 // come earlier in its order.
+
+// shouldCollect decides whether a call that needs blocker collects its members. If not, the
+// call waits for a turn at next.
+func (a *acquisition) shouldCollect(blocker *member) (collects bool, next *member) {
+	if a.turns == 0 || !a.isOverdue() {
+		return false, blocker // most calls succeed with their first turns
+	}
+	if a.spendSpareTurn(blocker) {
+		return false, blocker // turns still work for its rivals; see rivals.go
+	}
+	if m := a.longHeld(); m != nil {
+		return false, m // it would keep the other members idle for the rest of that hold
+	}
+	return true, nil
+}
+
+// shouldCollectFromTurn decides whether a call keeps its turn at a fair first member, even
+// if other members are busy. Collecting would start there, after another pass through the
+// queue.
+func (a *acquisition) shouldCollectFromTurn() bool {
+	deadline, limited := a.Wait.Deadline()
+	return a.isOverdue() && (!limited || time.Until(deadline) > a.overdueAfter)
+}
+
+func (a *acquisition) isOverdue() bool { return time.Since(a.waitingSince) >= a.overdueAfter }
+
+// collectAfter returns the age from which a call that could not use a turn collects its
+// members: 300 ms, or a third of a short wait. An earlier start serves fewer calls at a peak.
+// With 100 ms, the median wait at busy members falls from 327 to 135 ms, but transfers among
+// four accounts fall from 168 to 133 a second, and three overload scenarios lose.
+func (a *acquisition) collectAfter(blocker *member) time.Duration {
+	wait := 900 * time.Millisecond
+	isSpread := 1+len(blocker.batchAmong(a.singles)) < len(a.members)
+	// The queue at a fair member that it keeps would look like the bottleneck, and remain one.
+	if isSpread && slices.ContainsFunc(a.members, (*member).isFair) {
+		return wait / 3
+	}
+	if deadline, limited := a.Wait.Deadline(); limited {
+		wait = min(wait, time.Until(deadline))
+	}
+	if a.Options.Bounded { // until the first attempt has ended, the deadline may be later
+		wait = min(wait, a.Options.Wait)
+	}
+	return wait / 3
+}
 
 // firstPatience is how long a call at first keeps members behind a single holder.
 const firstPatience = 300 * time.Millisecond
