@@ -68,7 +68,7 @@ func TestALastingDelayIsADistanceOnlyIfItIsSteadyAndPlausible(t *testing.T) {
 					awaitReplies(t, sender.Start(op(add, "k", "")))
 				}
 			}
-			if _, usual, _ := sender.Delay("k"); (usual > 0) != c.wantDelayed {
+			if usual := sender.Delay("k").Usual; (usual > 0) != c.wantDelayed {
 				t.Errorf("got a delay of %v, want a positive one: %t", usual, c.wantDelayed)
 			}
 		})
