@@ -68,9 +68,6 @@ func (l *Multi) acquire(ctx context.Context, site callsite.Site, opts []locking.
 func (l *Multi) newAcquisition(ctx context.Context, call group.Call) *acquisition {
 	a := &acquisition{Call: call, multi: l, retry: call.Claims[0].NewRetryState(l.Name())}
 	a.refs.Store(1 + int32(len(l.quorums)))
-	for _, c := range call.Claims {
-		c.MakeProvisional()
-	}
 	storage, claims := make([]member, len(l.group.Parts)), call.Claims
 	a.members = make([]*member, len(storage))
 	for i := range storage {

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/quorum"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/engines"
-	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
@@ -23,7 +22,7 @@ func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
 	e := engines.New(t, "client", backend.Config{Redis: rdb})
-	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, (*engine.Lock)(rlock.New(e, "orders", "orders")))
+	claims, err := engine.NewClaims(t.Context(), t.Context(), engine.ClaimOptions{}, (*engine.Lock)(rlock.New(e, "orders", "orders")))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -134,15 +134,12 @@ func (g *Group) NewCall(
 	unsampled := backend.Unsampled(relay.Wrap(ctx))
 	short := backend.NewShortWait(unsampled, c.Options.Wait)
 	wait, endWait := waitContext(unsampled, short, c.Options, members)
-	if c.Claims, err = engine.NewClaims(ctx, wait, c.Options, members...); err != nil {
+	options := engine.ClaimOptions{Acquire: c.Options, Site: site, ShortWait: short, Provisional: g.Kind == "multi"}
+	if c.Claims, err = engine.NewClaims(ctx, wait, options, members...); err != nil {
 		endWait()
 		return c, err
 	}
 	claims := c.Claims
-	for _, claim := range claims {
-		claim.SetSite(site)
-		claim.SetShortWait(short)
-	}
 	c.Wait, c.SingleAttempt = wait, c.Options.Bounded && c.Options.Wait == 0
 	c.End = func() {
 		for _, claim := range slices.Backward(claims) {

@@ -190,7 +190,6 @@ func (k *keeper) acquire(h *group.Hold, m *engine.Lock, nested []*group.Hold) bo
 		return false
 	}
 	defer c.End()
-	c.Backdate()
 	sent := time.Now()
 	if err := c.Prepare(); err != nil {
 		reportVote(wait, h.Group(), m, sent, nil, err)
@@ -252,7 +251,7 @@ func newRestoringClaim(
 			return nil
 		}
 	}
-	claims, err := engine.NewClaims(owners, wait, options, m)
+	claims, err := engine.NewClaims(owners, wait, engine.ClaimOptions{Acquire: options, Backdated: true}, m)
 	if err != nil {
 		return nil // the member's client is closed, or does not allow the lease
 	}

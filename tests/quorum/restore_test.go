@@ -174,11 +174,11 @@ func TestADelayedRestoreIsTrustedNoLongerThanPlanned(t *testing.T) {
 		member := group.Unwrap(groups.NewClient(t, redistest.Start(t).Addr()).RLock("orders"))
 		for _, window := range []time.Duration{20 * time.Millisecond, 500 * time.Millisecond, time.Hour} {
 			end := time.Now().Add(window)
-			claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{Lease: holding.LeaseTrustedUntil(end)}, member)
+			options := engine.ClaimOptions{Acquire: locking.Acquire{Lease: holding.LeaseTrustedUntil(end)}, Backdated: true}
+			claims, err := engine.NewClaims(t.Context(), t.Context(), options, member)
 			groups.WantErr(t, "NewClaims", err, nil)
 			c := claims[0]
 			defer c.End()
-			c.Backdate()
 			time.Sleep(5 * time.Millisecond)
 			if busy, err := engine.TryAcquireAll(claims); busy != nil || err != nil {
 				t.Fatalf("got busy = %v, %v, want a hold", busy != nil, err)
