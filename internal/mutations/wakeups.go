@@ -99,5 +99,5 @@ var wakeups = []Mutation{
 	mutate("a read release keeps the longest lease", "TestAWaitingWriterNoticesAShortenedTTL",
 		"rwlock/read_release.lua", "redis.call('PEXPIRE', KEYS[1], longestLease)", ""),
 	mutate("a resting waiter ignores the lease", "TestAWaiterAcquiresWhenACrashedHoldersLeaseExpires",
-		"internal/engine/wait_advisory.go", "w.enter(resting, status.Due)", "w.enter(resting, time.Hour)"),
+		"internal/engine/wait_advisory.go", "h.enter(resting, status.Due)", "h.enter(resting, time.Hour)"),
 }
