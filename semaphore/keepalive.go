@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -51,7 +52,7 @@ type keepAliveID struct {
 	idle      time.Duration
 }
 
-// A keepAlive implements [watchdog.Lease].
+// A keepAlive implements [backend.Task].
 type keepAlive struct {
 	engine  *engine.Engine
 	all     *keepAlives
@@ -63,15 +64,15 @@ type keepAlive struct {
 // schedule schedules the next request. If it fails, there is time for two more before a
 // semaphore with the minimum idle time expires.
 func (k *keepAlive) schedule(at time.Time) {
-	k.engine.Backend.Watchdog.Put(&k.entry, k, watchdog.Schedule{
+	backend.ScheduleTask(k.engine.Backend.Watchdog, &k.entry, k, watchdog.Schedule{
 		RenewAt: at, Retry: 2 * time.Second, Deadline: at.Add(locking.MaxDuration),
 	})
 }
 
-func (k *keepAlive) Renewal() script.Op { return k.op }
+func (k *keepAlive) Op() script.Op { return k.op }
 
-// Renewed leaves errors to the watchdog's retries. The waiters' own attempts report them.
-func (k *keepAlive) Renewed(reply script.Reply, _ time.Time) {
+// HandleReply leaves errors to the watchdog's retries. The waiters' own attempts report them.
+func (k *keepAlive) HandleReply(reply script.Reply, _ time.Time) {
 	k.all.mu.Lock()
 	defer k.all.mu.Unlock()
 	if reply.Err == nil && k.callers > 0 {
@@ -79,4 +80,4 @@ func (k *keepAlive) Renewed(reply script.Reply, _ time.Time) {
 	}
 }
 
-func (*keepAlive) Lapsed() {}
+func (*keepAlive) Abandon() {}

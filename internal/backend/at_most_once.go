@@ -79,7 +79,7 @@ func resendWindowExpired(began, now time.Time) bool {
 }
 
 // A backgroundOp is an operation that the watchdog resends until Redis replies, in the
-// same way as a rollback. It implements [watchdog.Lease].
+// same way as a rollback. It implements [Task].
 type backgroundOp struct {
 	backend    *Backend
 	op         script.Op
@@ -92,7 +92,7 @@ func (b *Backend) sendInBackground(op script.Op) *backgroundOp {
 	o := &backgroundOp{backend: b, op: op, finalReply: make(chan script.Reply, 1)}
 	b.Background.Add()
 	now := time.Now()
-	b.Watchdog.Put(&o.entry, o, watchdog.Schedule{
+	ScheduleTask(b.Watchdog, &o.entry, o, watchdog.Schedule{
 		RenewAt: now, Retry: time.Second, Deadline: now.Add(backgroundRetryLimit),
 	})
 	return o
@@ -110,24 +110,24 @@ func (o *backgroundOp) wait() (reply script.Reply, ok bool) {
 	}
 }
 
-// Renewal returns the operation for the watchdog to send.
-func (o *backgroundOp) Renewal() script.Op { return o.op }
+// Op returns the operation for the watchdog to send.
+func (o *backgroundOp) Op() script.Op { return o.op }
 
-// Renewed handles the reply to one send, and stops the retries if the reply is final.
-func (o *backgroundOp) Renewed(reply script.Reply, _ time.Time) {
+// HandleReply handles the reply to one send, and stops the retries if the reply is final.
+func (o *backgroundOp) HandleReply(reply script.Reply, _ time.Time) {
 	if !CanRetry(reply.Err) {
 		o.backend.Watchdog.Remove(&o.entry)
 		select {
 		case o.finalReply <- reply:
 		default:
 		}
-		o.Lapsed()
+		o.Abandon()
 	}
 }
 
-// Lapsed marks the operation as finished, so that Close no longer waits for it. The
+// Abandon marks the operation as finished, so that Close no longer waits for it. The
 // watchdog calls it when backgroundRetryLimit has passed.
-func (o *backgroundOp) Lapsed() {
+func (o *backgroundOp) Abandon() {
 	if o.finished.CompareAndSwap(false, true) {
 		o.backend.Background.Remove()
 	}

@@ -14,12 +14,11 @@ import (
 // reply.
 //
 // It sends releases down to the owner's current hold count until a reply proves that
-// nothing is left (see Renewed), or until one lease has passed. By then, anything that
+// nothing is left (see HandleReply), or until one lease has passed. By then, anything that
 // Redis had stored when the rollback started has expired. An acquire that runs later and
 // is not released expires by itself.
 //
-// A rollback implements watchdog.Lease. The watchdog sends its releases like renewals, in
-// batches and without a goroutine per rollback.
+// A rollback is a [backend.Task], so its releases are batched and need no goroutine.
 type rollback struct {
 	owner    *Owner
 	entry    watchdog.Entry
@@ -127,7 +126,7 @@ func (o *Owner) rollBackUnlessConfirmed(release *script.Call, opIndex int) {
 	u := o.newRollback()
 	u.pause = replyPause
 	u.start(time.Now().Add(u.pause), nil)
-	release.OnDone(func(*script.Call) { u.Renewed(release.Replies[opIndex], release.Sent) })
+	release.OnDone(func(*script.Call) { u.HandleReply(release.Replies[opIndex], release.Sent) })
 }
 
 // newRollback returns a rollback that lasts one lease, and registers it so that Close
@@ -178,12 +177,12 @@ func (u *rollback) start(at time.Time, sends []backend.Send) {
 // until send is called again or the rollback ends. u.mu must be held.
 func (u *rollback) send(at time.Time) {
 	if !u.finished {
-		u.owner.backend.Watchdog.Put(&u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.deadline})
+		backend.ScheduleTask(u.owner.backend.Watchdog, &u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.deadline})
 	}
 }
 
-// Renewal implements watchdog.Lease. It returns the release to send now.
-func (u *rollback) Renewal() script.Op {
+// Op returns the release to send now.
+func (u *rollback) Op() script.Op {
 	o, after := u.owner, u.owner.redisCount()
 	publish := o.backend.PublishMode.Command() // resolved before the acquire
 	if after == 0 {
@@ -193,13 +192,13 @@ func (u *rollback) Renewal() script.Op {
 	return o.Resource.Driver.Release(o.Resource.Key, o.ID, after, publish)
 }
 
-// Renewed implements watchdog.Lease. It handles the outcome of one release, and ends the
-// rollback if the reply proves that nothing is left.
+// HandleReply handles the outcome of one release, and ends the rollback if the reply proves
+// that nothing is left.
 //
 // StatusNotHeld is no proof while an initial acquire may still arrive. Likewise, a
 // correct count is no proof while the owner has holds and a reentrant acquire may still
 // arrive.
-func (u *rollback) Renewed(raw script.Reply, sent time.Time) {
+func (u *rollback) HandleReply(raw script.Reply, sent time.Time) {
 	reply, err := DecodeRelease(raw)
 	if err == nil {
 		u.owner.recordFinalReply(reply)
@@ -262,8 +261,8 @@ func (u *rollback) acquireReturned(reply script.Reply) {
 	}
 }
 
-// Lapsed implements watchdog.Lease. It ends the rollback one lease after it started.
-func (u *rollback) Lapsed() {
+// Abandon ends the rollback one lease after it started.
+func (u *rollback) Abandon() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.end()

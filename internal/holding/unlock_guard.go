@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -18,7 +17,7 @@ const maxUnlockDelay = time.Second
 //
 // Before it can send anything, Unlock has to start its span and read its context. If that
 // blocked or panicked, the watchdog would renew the hold forever. The guard then runs a release
-// that needs neither. It is a watchdog lease, because a timer for each Unlock would cost more.
+// that needs neither. The watchdog times it, because a time.Timer for each Unlock costs more.
 //
 // Exclusion is not affected. The hold is not trusted once Unlock has been called, and exactly
 // one of the two releases runs, in the usual way. If the guard fires needlessly, as after a
@@ -33,7 +32,7 @@ type UnlockGuard struct {
 	entry    watchdog.Entry
 
 	begun        atomic.Bool    // one of the releases has begun
-	fallbackDone sync.WaitGroup // for the fallback that Lapsed starts
+	fallbackDone sync.WaitGroup // for the fallback that Fire starts
 	fallbackErr  error
 }
 
@@ -50,7 +49,7 @@ func (l *Lifecycle) GuardUnlock(mu *sync.Mutex, backends []*backend.Backend, fal
 			g.watchdog = b.Watchdog
 		}
 	}
-	g.watchdog.Put(&g.entry, g, watchdog.Schedule{Deadline: time.Now().Add(maxUnlockDelay)})
+	backend.ScheduleTimer(g.watchdog, &g.entry, g, time.Now().Add(maxUnlockDelay))
 	return g
 }
 
@@ -73,8 +72,8 @@ func (g *UnlockGuard) End() {
 	g.life.EndUnlock(g.mu)
 }
 
-// Lapsed implements watchdog.Lease. It starts the fallback.
-func (g *UnlockGuard) Lapsed() {
+// Fire implements [backend.Timer]. It starts the fallback.
+func (g *UnlockGuard) Fire() {
 	if !g.begun.Swap(true) {
 		go func() { // the release is bounded by maxUnlockWait
 			defer g.fallbackDone.Done()
@@ -93,12 +92,6 @@ func (g *UnlockGuard) run(release func() error) error {
 	}()
 	return release()
 }
-
-// Renewal implements watchdog.Lease. It is never called.
-func (*UnlockGuard) Renewal() script.Op { return script.Op{} }
-
-// Renewed implements watchdog.Lease. It is never called.
-func (*UnlockGuard) Renewed(script.Reply, time.Time) {}
 
 // UnlockContext returns a context with all that a release uses of ctx: its span and, unless it
 // is done, its deadline. The result never calls ctx.

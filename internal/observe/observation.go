@@ -81,7 +81,7 @@ func (o *observation) schedule(at time.Time, priority script.Priority, known loc
 	}
 	o.reads++
 	o.next, o.again = &read{observation: o, number: o.reads, at: at, priority: priority, known: known}, false
-	o.engine.Backend.Watchdog.Put(&o.next.entry, o.next, watchdog.Schedule{
+	backend.ScheduleTask(o.engine.Backend.Watchdog, &o.next.entry, o.next, watchdog.Schedule{
 		RenewAt: at, Retry: retryInterval, Deadline: at.Add(readDeadline),
 	})
 }
@@ -194,7 +194,7 @@ const (
 )
 
 // A read is one request for the holder. The watchdog sends it, and resends it until it is
-// replaced. It implements [watchdog.Lease]. The observation's mutex guards its fields.
+// replaced. It implements [backend.Task]. The observation's mutex guards its fields.
 type read struct {
 	observation *observation
 	number      uint64
@@ -207,7 +207,7 @@ type read struct {
 	entry watchdog.Entry
 }
 
-func (r *read) Renewal() script.Op {
+func (r *read) Op() script.Op {
 	r.observation.mu.Lock()
 	defer r.observation.mu.Unlock()
 	r.sent = true
@@ -216,10 +216,10 @@ func (r *read) Renewal() script.Op {
 	return op
 }
 
-// Renewed handles a reply. Every error is left to the watchdog's retries; see
+// HandleReply handles a reply. Every error is left to the watchdog's retries; see
 // backend.Backend.Classify. A refusal before the first state is not logged, because the
 // observers return it.
-func (r *read) Renewed(reply script.Reply, sent time.Time) {
+func (r *read) HandleReply(reply script.Reply, sent time.Time) {
 	switch o, err := r.observation, r.handleReply(reply); {
 	case err == nil:
 	case backend.CanRetry(err):
@@ -253,7 +253,7 @@ func (r *read) handleReply(reply script.Reply) error {
 	return err
 }
 
-func (r *read) Lapsed() {
+func (r *read) Abandon() {
 	o := r.observation
 	o.mu.Lock()
 	defer o.mu.Unlock()
