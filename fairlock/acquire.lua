@@ -20,26 +20,24 @@
 --          mixed     the eighth argument for the next call
 --          entered   1 if this call determined the owner's place in the order
 -- Idempotent: a duplicate finds the owner's hold or entry and only renews it.
-local name, queue, expiries, owner = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
+local name, queue, expiries = KEYS[1], KEYS[2], KEYS[3]
+local owner, publish, channelPrefix, previousNow = ARGV[1], ARGV[2], ARGV[3], ARGV[6]
 for i = 4, 5 do
   if not string.match(ARGV[i], '^[1-9]%d*$') and (i == 4 or ARGV[i] ~= '0') or #ARGV[i] > 12 then
     return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[i])
   end
 end
-if not string.match(ARGV[6], '^%d+$') or #ARGV[6] > 16 then
-  return redis.error_reply('ERR time must be a whole number of microseconds of at most 16 digits, got ' .. ARGV[6])
+if not string.match(previousNow, '^%d+$') or #previousNow > 16 then
+  return redis.error_reply('ERR time must be a whole number of microseconds of at most 16 digits, got ' .. previousNow)
 end
-local lease, waiterLease, renewOnly = tonumber(ARGV[4]), tonumber(ARGV[5]), ARGV[7] == '1'
+local lease, waiterLease = tonumber(ARGV[4]), tonumber(ARGV[5])
+local renewOnly, maybeMixed = ARGV[7] == '1', ARGV[8] == '1'
+local window = 128 -- entries; see "Long queues" in doc.go
 local time = redis.call('TIME')
 local nowMicros = time[1] * 1000000 + time[2]
 local now = math.floor(nowMicros / 1000)
 
 local function score(entry) return tonumber(redis.call('ZSCORE', expiries, entry)) end
-local function setScore(entry, expiry) redis.call('ZADD', expiries, string.format('%.0f', expiry), entry) end
--- Redisson's client IDs are version 4 UUIDs, and holdfast's never are.
-local function isRedisson(entry)
-  return string.sub(entry, 15, 15) == '4' and string.match(entry, '^%x%x%x%x%x%x%x%x%-%x%x%x%x%-4%x%x%x%-%x%x%x%x%-%x%x%x%x%x%x%x%x%x%x%x%x:')
-end
 
 -- Read before writing. During a slot migration, a key that the script has emptied no
 -- longer exists on this node, and accessing it again is an error.
@@ -50,11 +48,10 @@ local ttl = held and redis.call('PTTL', name) or 0
 local length = redis.call('LLEN', queue)
 local oldScore = score(owner)
 
--- Search only a window at the front of the queue; see "Long queues" in doc.go. Beyond it,
--- the owner is queued if it has a score, because every script changes both keys together.
+-- Search only a window at the front of the queue. Beyond it, the owner is queued if it has
+-- a score, because every script changes both keys together.
 -- If their sizes differ, one of them was deleted or evicted, and only the list counts.
 -- The right to acquire depends on the head of the list alone, never on this position.
-local window = 128
 local position = waiterLease > 0 and redis.call('LPOS', queue, owner, 'MAXLEN', window)
 if waiterLease > 0 and not position and length > window then
   local sameSize = #redis.call('ZREVRANGE', expiries, length - 1, length) == 1
@@ -77,8 +74,8 @@ end
 -- duplicate one cannot affect who holds the lock.
 local function wake(entry, remaining)
   if not entry or remaining < 0 or remaining > 5000 then return end
-  if ARGV[2] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[3] .. entry, '0') end
-  redis.pcall(ARGV[2] == 'BOTH' and 'PUBLISH' or ARGV[2], ARGV[3] .. entry, '0')
+  if publish == 'BOTH' then redis.pcall('SPUBLISH', channelPrefix .. entry, '0') end
+  redis.pcall(publish == 'BOTH' and 'PUBLISH' or publish, channelPrefix .. entry, '0')
 end
 local function dropDead()
   for _, entry in ipairs(dead) do
@@ -122,38 +119,28 @@ if waiterLease == 0 or renewOnly and not position then
   return {-1, 0, nowMicros, 0, length, 0, 0}
 end
 
-local entered = 0
-if not position then
-  redis.call('RPUSH', queue, owner)
-  local result = redis.pcall('ZADD', expiries, string.format('%.0f', now + waiterLease), owner)
-  if type(result) == 'table' and result.err then
-    -- Redisson would wait forever behind an entry without a score.
-    redis.call('LREM', queue, 0, owner)
-    return result
-  end
-  position, length, entered, oldScore = length, length + 1, 1, nil
+-- The owner has to wait. The next functions let it share the queue with Redisson.
+-- Creating them earlier would slow down the acquire of a free lock.
+local function setScore(entry, expiry) redis.call('ZADD', expiries, string.format('%.0f', expiry), entry) end
+-- Redisson's client IDs are version 4 UUIDs, and holdfast's never are.
+local function isRedisson(entry)
+  return string.sub(entry, 15, 15) == '4' and string.match(entry, '^%x%x%x%x%x%x%x%x%-%x%x%x%x%-4%x%x%x%-%x%x%x%x%-%x%x%x%x%x%x%x%x%x%x%x%x:')
 end
-local deep = position >= window
-dropDead()
-position = position - #dead + 1
 
--- A Redisson waiter that leaves the queue subtracts its quota from all scores behind it,
--- so add those quotas to this entry's score. A quota is estimated as the waiter's score
--- minus its predecessor's. Unless the predecessor is Redisson's too, that difference
--- shrinks over time, so a large one is raised to 5 minutes (the quota of lock()) or
--- doubled. An earlier holdfast waiter may have seen more of the quota, so its allowance
--- is a lower bound. See "Sharing a queue with Redisson" in doc.go.
-local mixed, allowance = 0, 0
-local function allowanceOf(entry) return math.max((score(entry) or now) - now - waiterLease, 0) end
-if deep and entered == 0 then
-  -- Keep the allowance until the entry reaches the window, where it is estimated again.
-  if ARGV[8] == '1' then
+-- Returns what to add to the owner's score, and the reply's "mixed". A Redisson waiter
+-- that leaves the queue subtracts its quota from all scores behind it. A quota is
+-- estimated as the waiter's score minus its predecessor's. Unless the predecessor is
+-- Redisson's too, that difference shrinks over time, so a large one is raised to 5 minutes
+-- (the quota of lock()) or doubled. An earlier holdfast waiter may have seen more of the
+-- quota, so its allowance is a lower bound. See "Sharing a queue with Redisson" in doc.go.
+local function redissonAllowance(position, deep, entered, ttl)
+  local allowance, mixed, from = 0, 0, 0
+  local function allowanceOf(entry) return math.max((score(entry) or now) - now - waiterLease, 0) end
+  if deep and entered == 0 then
+    -- Keep the allowance until the entry reaches the window, where it is estimated again.
     allowance = allowanceOf(owner)
-    if allowance > 0 or ARGV[6] ~= '0' then mixed = 1 end
-  end
-elseif ARGV[8] == '1' or entered == 1 then
-  local from = 0
-  if deep then
+    return allowance, (allowance > 0 or previousNow ~= '0') and 1 or 0
+  elseif deep then
     -- Start at the last holdfast waiter, because allowances cover all quotas before it.
     -- They shrink between renewals, so take the largest, which is the most recent.
     from = position - 2
@@ -185,30 +172,21 @@ elseif ARGV[8] == '1' or entered == 1 then
       allowance = math.max(allowance, allowanceOf(entry))
     end
   end
+  return allowance, mixed
 end
-local expiry = now + waiterLease + allowance
-if mixed == 1 and oldScore and tonumber(ARGV[6]) > 0 then
-  -- Keep the original allowance, minus what Redisson has subtracted since.
-  expiry = math.max(expiry, oldScore + math.floor((nowMicros - ARGV[6]) / 1000))
-end
-setScore(owner, expiry)
 
--- Cap the scores of holdfast entries with no Redisson waiter ahead, so that a dead waiter
--- does not block the queue with an allowance that it no longer needs.
--- An owner beyond the window does this only if the head needs it. The loop continues past
--- a window only after removing an allowance there, which happens once per entry. Smaller
--- excesses do not count, because the first renewal after a cap may add up to 5 s.
-if ARGV[8] == '1' or entered == 1 then
+-- Caps the scores of holdfast entries with no Redisson waiter ahead, so that a dead waiter
+-- does not block the queue with an allowance that it no longer needs. It starts only if
+-- the given entry needs a cap, and continues past a window only after removing an
+-- allowance there, which happens once per entry. Smaller excesses do not count, because
+-- the first renewal after a cap may add up to 5 s.
+local function capAllowances(highest)
   local maxScore = now + math.max(waiterLease, 15000)
-  local highest = deep and head or redis.call('ZREVRANGE', expiries, 0, 0)[1]
   local from, more = 0, (score(highest) or 0) > maxScore
   while more do
     more = false
     for _, entry in ipairs(redis.call('LRANGE', queue, from, from + window - 1)) do
-      if isRedisson(entry) then
-        more = false
-        break
-      end
+      if isRedisson(entry) then return end
       local excess = (score(entry) or 0) - maxScore
       if excess > 0 then setScore(entry, maxScore) end
       more = more or excess > 5000
@@ -216,6 +194,32 @@ if ARGV[8] == '1' or entered == 1 then
     from = from + window
   end
 end
+
+local entered = 0
+if not position then
+  redis.call('RPUSH', queue, owner)
+  local result = redis.pcall('ZADD', expiries, string.format('%.0f', now + waiterLease), owner)
+  if type(result) == 'table' and result.err then
+    -- Redisson would wait forever behind an entry without a score.
+    redis.call('LREM', queue, 0, owner)
+    return result
+  end
+  position, length, entered, oldScore = length, length + 1, 1, nil
+end
+local deep = position >= window
+dropDead()
+position = position - #dead + 1
+
+local checksRedisson, allowance, mixed = maybeMixed or entered == 1, 0, 0
+if checksRedisson then allowance, mixed = redissonAllowance(position, deep, entered, ttl) end
+local expiry = now + waiterLease + allowance
+if mixed == 1 and oldScore and previousNow ~= '0' then
+  -- Keep the original allowance, minus what Redisson has subtracted since.
+  expiry = math.max(expiry, oldScore + math.floor((nowMicros - previousNow) / 1000))
+end
+setScore(owner, expiry)
+-- An owner beyond the window caps the scores only if the head needs it.
+if checksRedisson then capAllowances(deep and head or redis.call('ZREVRANGE', expiries, 0, 0)[1]) end
 
 -- The head waits for the lock to expire. Other waiters wait until all waiters ahead could
 -- be dead: until the entries of the head and of their predecessor have expired. Where the

@@ -26,6 +26,8 @@
 --          reserved  free permits that the queue needs, after a semaphore was acquired
 -- Idempotent if the inner script is: a duplicate at most renews or recreates the entry.
 local action, publish, counted, entry = ARGV[1], ARGV[2], ARGV[4] == '1', ARGV[6]
+local countsReceivers, readWriteKey = ARGV[3] == '1', ARGV[5]
+local waitedMicros, isLate, restIf = ARGV[7], ARGV[8] == '1', ARGV[9]
 local lock = KEYS[1]
 local order = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_queue'
 local expiries = order .. '_timeout'
@@ -65,13 +67,13 @@ local markLease, headDelay, firstReservation = 6000, 50, 5000
 -- Most checks find that nothing will change before the next one: the lock is fully held,
 -- and both the holder's lease and the resting entry last. They return here, before Redis
 -- creates the functions below, and report every waiter as behind the head.
-if action == 'check' and ARGV[9] == '-1' then
+if action == 'check' and restIf == '-1' then
   local time = redis.call('TIME')
   local now, heldFor = time[1] * 1000 + math.floor(time[2] / 1000), 0
   if counted then
     local full = (tonumber(redis.call('GET', lock) or 1) or 1) <= 0
     heldFor = full and (redis.call('ZRANGE', KEYS[2], '0', '0', 'WITHSCORES')[2] or now) - now or 0
-  elseif ARGV[5] == '' or redis.call('HGET', lock, 'mode') ~= 'read' then
+  elseif readWriteKey == '' or redis.call('HGET', lock, 'mode') ~= 'read' then
     heldFor = redis.call('PTTL', lock)
   end
   if heldFor >= renewBelow and (redis.call('ZSCORE', expiries, entry) or 0) - now >= renewBelow then
@@ -94,9 +96,8 @@ local function dueIn(ms) due = math.min(due, math.max(ms, 0)) end
 
 -- Returns the key of a read/write lock's waiting writers; see keys.WaitingWriters.
 local function marks()
-  local name = ARGV[5]
-  local tag = string.find(name, '{', 1, true) and name or '{' .. name .. '}'
-  return string.sub(lock, 1, -#name - 1) .. tag .. ':holdfast_writer:rwlock_timeout:1'
+  local tag = string.find(readWriteKey, '{', 1, true) and readWriteKey or '{' .. readWriteKey .. '}'
+  return string.sub(lock, 1, -#readWriteKey - 1) .. tag .. ':holdfast_writer:rwlock_timeout:1'
 end
 
 -- Sets free to the demand that the lock can satisfy now. lockTTL is -2 without the key.
@@ -135,7 +136,7 @@ local function open()
   remove(unpack(expired))
   for _, waiter in ipairs(expired) do
     -- A dead writer's mark would still stop readers. Live writers restore theirs.
-    if ARGV[5] ~= '' and demand(waiter) == exclusive then return redis.call('DEL', marks()) end
+    if readWriteKey ~= '' and demand(waiter) == exclusive then return redis.call('DEL', marks()) end
   end
 end
 
@@ -144,7 +145,7 @@ local function notify(waiter, message)
   local channel = string.match(waiter, '^%d+/%d+/(.*)$') or ''
   local receivers = publish == 'BOTH' and tonumber(redis.pcall('SPUBLISH', channel, message)) or 0
   receivers = receivers + redis.call(publish == 'BOTH' and 'PUBLISH' or publish, channel, message)
-  return receivers > 0 or ARGV[3] ~= '1'
+  return receivers > 0 or not countsReceivers
 end
 
 -- Shortens a waiter's lease. Returns false if it was already as short.
@@ -238,7 +239,7 @@ local arrival, queued -- the caller's place, and whether it has an entry there
 -- place, unless the server's clock has since jumped back.
 local function locate()
   open()
-  arrival, queued = text(nowMicros - ARGV[7]), false
+  arrival, queued = text(nowMicros - waitedMicros), false
   local stored = redis.call('ZSCORE', order, entry)
   if stored and (action == 'check' or tonumber(stored) < arrival + 1000000) then
     arrival, queued = stored, true
@@ -278,7 +279,7 @@ local function record(stays)
     return {0, length, 0, 0, headArrival, nowMicros - headArrival, counted and free > 0 and free - room('+inf') or 0}
   end
   -- While no waiter fits, a dead one causes no delay, so none must show that it is alive.
-  local resting = not anyFits and (head == entry or ARGV[9] == '-1' or tonumber(ARGV[9]) == headArrival)
+  local resting = not anyFits and (head == entry or restIf == '-1' or tonumber(restIf) == headArrival)
   if not resting or not queued or (redis.call('ZSCORE', expiries, entry) or 0) - now < renewBelow then
     redis.call('ZADD', expiries, text(now + (resting and restLease or shortLease)), entry)
     redis.call('PEXPIRE', expiries, restLeaseText)
@@ -298,7 +299,7 @@ local function check()
   if not queued then return {0, 0, 0, 0, 0, 0, 0} end
   local wanted = demand(entry)
   if wanted <= free and wanted <= room(arrival) then dueIn(0) end
-  local waitsForReaders = ARGV[5] ~= '' and wanted == exclusive and free == exclusive - 1
+  local waitsForReaders = readWriteKey ~= '' and wanted == exclusive and free == exclusive - 1
   if waitsForReaders and redis.call('PEXPIRE', marks(), markLease) == 0 then dueIn(0) end
   return record(true)
 end
@@ -348,7 +349,7 @@ else
       elseif not yields and (counted or not stays) then
         readCapacity()
       end
-      return record(stays and (ARGV[8] ~= '1' or redis.call('ZCARD', order) == (queued and 1 or 0)))
+      return record(stays and (not isLate or redis.call('ZCARD', order) == (queued and 1 or 0)))
     end)
     if not ok and yields then reply = inner() end
   end

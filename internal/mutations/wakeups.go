@@ -33,7 +33,7 @@ var wakeups = []Mutation{
 	mutate("GiveAway publishes nothing", "TestOnlyFreeingOrTransferringTheLockPublishes",
 		"rlock/pass_on.lua", "or ARGV[5], channel", "or ARGV[5], 'elsewhere'"),
 	mutate("a fair attempt that drops a dead head publishes nothing", "TestAPlainClientOfASingleNodeClusterUsesBothPublishModes",
-		"fairlock/acquire.lua", "or ARGV[2], ARGV[3] .. entry", "or ARGV[2], 'elsewhere'"),
+		"fairlock/acquire.lua", "or publish, channelPrefix .. entry", "or publish, 'elsewhere'"),
 	mutate("the last count-down publishes nothing", "TestSharedConformance/^redis$/wakes.*latch",
 		"latch/count_down.lua", "or ARGV[1], ARGV[2]", "or ARGV[1], 'elsewhere'"),
 	mutate("deleting a latch publishes nothing", "TestWaitReturnsIfTheLatchIsDeleted",
