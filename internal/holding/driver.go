@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/linked"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
@@ -114,7 +113,7 @@ type Client struct {
 // NewClient returns a Client whose owner numbers start at first.
 func NewClient(b *backend.Backend, id string, first uint64) *Client {
 	c := &Client{Backend: b, id: id, releases: releaseLog{open: map[string]*releaseBatch{}}}
-	c.holders.byKey = map[string]linked.List[Owner]{}
+	c.holders.byKey = map[string]keyHolders{}
 	c.number.Store(first - 1)
 	b.SetFailoverHandler(c)
 	return c
