@@ -14,10 +14,13 @@ import (
 // The wait only delays a call that has sent nothing, so exclusion does not depend on it.
 
 const (
-	// earlyCalls is how many calls do not wait, and how many of the next ones load the map.
-	// Before 9.24, go-redis sends each load to a random node, so one load would make all calls
-	// depend on a node that may be frozen.
-	earlyCalls = 8
+	// earlyCalls is how many calls do not wait. A burst of that size ends one or two round
+	// trips sooner if its calls open their connections in parallel.
+	earlyCalls = 128
+	// mapLoads is how many of the next calls load the map. Before 9.24, go-redis sends each
+	// load to a random node, so one load would make all calls depend on a node that may be
+	// frozen.
+	mapLoads = 8
 	// firstMapTimeout is how long calls wait for those loads.
 	firstMapTimeout = time.Second
 )
@@ -44,7 +47,7 @@ func (t *Topology) AwaitSlots(ctx context.Context, stop <-chan struct{}) time.Du
 	switch n := wait.calls.Add(1); {
 	case n <= earlyCalls:
 		return 0
-	case n <= 2*earlyCalls:
+	case n <= earlyCalls+mapLoads:
 		go t.loadSlots(wait) // bounded by the Redis client's timeouts
 	}
 	start := time.Now()

@@ -11,9 +11,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// loadingTopology returns the Topology of a cluster client whose slot map is empty, and comes
-// after delay unless err is set. The early calls have been made.
-func loadingTopology(t *testing.T, delay time.Duration, err error) *Topology {
+// coldTopology returns the Topology of a cluster client whose slot map is empty, and comes
+// after delay unless err is set.
+func coldTopology(t *testing.T, delay time.Duration, err error) *Topology {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{
 		Addrs: []string{"127.0.0.1:1"}, // never dialed
 		ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
@@ -25,7 +25,12 @@ func loadingTopology(t *testing.T, delay time.Duration, err error) *Topology {
 		time.Sleep(time.Hour) // for the loads and the timers of go-redis
 		_ = rdb.Close()
 	})
-	topology := newTopology(rdb)
+	return newTopology(rdb)
+}
+
+// loadingTopology is coldTopology after the early calls have been made.
+func loadingTopology(t *testing.T, delay time.Duration, err error) *Topology {
+	topology := coldTopology(t, delay, err)
 	for range earlyCalls {
 		wantWait(t, topology.AwaitSlots(t.Context(), nil), 0)
 	}
@@ -37,6 +42,16 @@ func wantWait(t *testing.T, got, want time.Duration) {
 	if got != want {
 		t.Errorf("got a wait of %v, want %v", got, want)
 	}
+}
+
+// Such a burst ends sooner if its calls open their connections in parallel.
+func TestAHundredFirstCallsDoNotWaitForTheSlotMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		topology := coldTopology(t, 30*time.Millisecond, nil)
+		for range 100 {
+			wantWait(t, topology.AwaitSlots(t.Context(), nil), 0)
+		}
+	})
 }
 
 func TestTheWaitForTheFirstSlotMapEndsWithItsLoad(t *testing.T) {

@@ -82,7 +82,8 @@ var firstCalls = map[string]func(ctx context.Context, c *holdfast.Client, name s
 	},
 }
 
-// The servers are 15 ms away and do not have the program yet.
+// The servers are 15 ms away and do not have the program yet. The first 128 calls do not
+// wait for the slot map, so each of them may have a worker.
 func TestFirstCallsOnAClusterAreBatchedByServer(t *testing.T) {
 	t.Parallel()
 	for kind, call := range firstCalls {
@@ -93,8 +94,8 @@ func TestFirstCallsOnAClusterAreBatchedByServer(t *testing.T) {
 				}
 				workers, client := countWorkers(rdb), c.NewClient(rdb)
 				concurrently(2000, func(name string) { c.WantError(name, call(c.Context(), client, name), nil) })
-				if n, queries := workers.Load(), c.queries.Load(); n > 40 || queries > 40 {
-					c.Errorf("got %d workers and %d queries for the slot map, want at most 40 of each", n, queries)
+				if n, queries := workers.Load(), c.queries.Load(); n > 180 || queries > 180 {
+					c.Errorf("got %d workers and %d queries for the slot map, want at most 180 of each", n, queries)
 				}
 			})
 		})
@@ -108,7 +109,7 @@ func TestAFrozenMasterDoesNotDelayFirstCallsOnAnother(t *testing.T) {
 		c.WantError("freezing", frozen.Pause(), nil)
 		defer frozen.Resume()
 		client, start := c.NewClient(rdb), time.Now()
-		concurrently(200, func(name string) {
+		concurrently(600, func(name string) {
 			if isInFirstShard(name) {
 				_ = firstCalls["rate limiter"](c.Context(), client, name)
 				return
@@ -147,8 +148,8 @@ func TestTheSlotsOfAFailedMasterShareTheirWorkers(t *testing.T) {
 						c.WantError(name, err, nil)
 					}
 				})
-				if n, queries := workers.Load(), c.queries.Load(); n > 60 || queries > 2000 {
-					c.Errorf("got %d workers and %d queries for the slot map, want at most 60 and 2000", n, queries)
+				if n, queries := workers.Load(), c.queries.Load(); n > 180 || queries > 2000 {
+					c.Errorf("got %d workers and %d queries for the slot map, want at most 180 and 2000", n, queries)
 				}
 			})
 		}
