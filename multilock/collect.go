@@ -17,8 +17,8 @@ import (
 // exclusion does not depend on it. While it waits for a member, it keeps only those that
 // come earlier in its order.
 
-// shouldCollect decides whether a call that needs blocker collects its members. If not, the
-// call waits for a turn at next.
+// shouldCollect decides whether a call that needs blocker collects its members. If not,
+// the call waits for a turn at next, for which it may have spent a spare turn.
 func (a *acquisition) shouldCollect(blocker *member) (collects bool, next *member) {
 	if a.turns == 0 || !a.isOverdue() {
 		return false, blocker // most calls succeed with their first turns
@@ -32,9 +32,9 @@ func (a *acquisition) shouldCollect(blocker *member) (collects bool, next *membe
 	return true, nil
 }
 
-// shouldCollectFromTurn decides whether a call keeps its turn at a fair first member, even
-// if other members are busy. Collecting would start there, after another pass through the
-// queue.
+// shouldCollectFromTurn decides whether a call keeps its turn at a fair first member,
+// even if other members are busy. Collecting would start there, after another pass
+// through the queue.
 func (a *acquisition) shouldCollectFromTurn() bool {
 	deadline, limited := a.Wait.Deadline()
 	return a.isOverdue() && (!limited || time.Until(deadline) > a.overdueAfter)
@@ -43,13 +43,15 @@ func (a *acquisition) shouldCollectFromTurn() bool {
 func (a *acquisition) isOverdue() bool { return time.Since(a.waitingSince) >= a.overdueAfter }
 
 // collectAfter returns the age from which a call that could not use a turn collects its
-// members: 300 ms, or a third of a short wait. An earlier start serves fewer calls at a peak.
-// With 100 ms, the median wait at busy members falls from 327 to 135 ms, but transfers among
-// four accounts fall from 168 to 133 a second, and three overload scenarios lose.
+// members: 300 ms, or a third of a short wait. An earlier start serves fewer calls at a
+// peak. With 100 ms, the median wait at busy members falls from 327 to 135 ms, but
+// transfers among four accounts fall from 168 to 133 a second, and three overload
+// scenarios lose.
 func (a *acquisition) collectAfter(blocker *member) time.Duration {
 	wait := 900 * time.Millisecond
 	isSpread := 1+len(blocker.batchAmong(a.singles)) < len(a.members)
-	// The queue at a fair member that it keeps would look like the bottleneck, and remain one.
+	// The queue at a fair member that it keeps would look like the bottleneck, and remain
+	// one.
 	if isSpread && slices.ContainsFunc(a.members, (*member).isFair) {
 		return wait / 3
 	}

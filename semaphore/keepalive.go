@@ -71,7 +71,8 @@ func (k *keepAlive) schedule(at time.Time) {
 
 func (k *keepAlive) Op() script.Op { return k.op }
 
-// HandleReply leaves errors to the watchdog's retries. The waiters' own attempts report them.
+// HandleReply leaves errors to the watchdog's retries. The waiters' own attempts report
+// them.
 func (k *keepAlive) HandleReply(reply script.Reply, _ time.Time) {
 	k.all.mu.Lock()
 	defer k.all.mu.Unlock()

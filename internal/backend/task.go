@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// This file lets the watchdog schedule work that renews no lease. Its adapters have one
-// field of a concrete pointer type, so that they need no allocation.
+// This file lets the watchdog schedule work that renews no lease. The adapters are
+// generic so that wrapping a pointer needs no allocation.
 
-// A Task is an operation that the watchdog sends in a batch, and resends until the task is
-// rescheduled or removed. The rules for the methods of [watchdog.Lease] apply.
+// A Task is an operation that the watchdog sends in a batch, and resends until the task
+// is rescheduled or removed. The rules for the methods of [watchdog.Lease] apply.
 type Task interface {
 	Op() script.Op                                  // returns what to send now
 	HandleReply(reply script.Reply, sent time.Time) // also receives errors

@@ -14,9 +14,9 @@ import (
 // reply.
 //
 // It sends releases down to the owner's current hold count until a reply proves that
-// nothing is left (see HandleReply), or until one lease has passed. By then, anything that
-// Redis had stored when the rollback started has expired. An acquire that runs later and
-// is not released expires by itself.
+// nothing is left (see HandleReply), or until one lease has passed. By then, anything
+// that Redis had stored when the rollback started has expired. An acquire that runs later
+// and is not released expires by itself.
 //
 // A rollback is a [backend.Task], so its releases are batched and need no goroutine.
 type rollback struct {
@@ -192,8 +192,8 @@ func (u *rollback) Op() script.Op {
 	return o.Resource.Driver.Release(o.Resource.Key, o.ID, after, publish)
 }
 
-// HandleReply handles the outcome of one release, and ends the rollback if the reply proves
-// that nothing is left.
+// HandleReply handles the outcome of one release, and ends the rollback if the reply
+// proves that nothing is left.
 //
 // StatusNotHeld is no proof while an initial acquire may still arrive. Likewise, a
 // correct count is no proof while the owner has holds and a reentrant acquire may still

@@ -17,7 +17,8 @@ const maxUnlockDelay = time.Second
 //
 // Before it can send anything, Unlock has to start its span and read its context. If that
 // blocked or panicked, the watchdog would renew the hold forever. The guard then runs a release
-// that needs neither. The watchdog times it, because a time.Timer for each Unlock costs more.
+// that needs neither. The watchdog times it, because a time.Timer for each Unlock costs
+// more.
 //
 // Exclusion is not affected. The hold is not trusted once Unlock has been called, and exactly
 // one of the two releases runs, in the usual way. If the guard fires needlessly, as after a

@@ -14,12 +14,12 @@ import (
 // The wait only delays a call that has sent nothing, so exclusion does not depend on it.
 
 const (
-	// earlyCalls is how many calls do not wait. A burst of that size ends one or two round
-	// trips sooner if its calls open their connections in parallel.
+	// earlyCalls is how many calls do not wait. A burst of that size ends one or two
+	// round trips sooner if its calls open their connections in parallel.
 	earlyCalls = 128
-	// mapLoads is how many of the next calls load the map. Before 9.24, go-redis sends each
-	// load to a random node, so one load would make all calls depend on a node that may be
-	// frozen.
+	// mapLoads is how many of the next calls load the map. Before 9.24, go-redis sends
+	// each load to a random node, so one load would make all calls depend on a node that
+	// may be frozen.
 	mapLoads = 8
 	// firstMapTimeout is how long calls wait for those loads.
 	firstMapTimeout = time.Second

@@ -11,8 +11,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// coldTopology returns the Topology of a cluster client whose slot map is empty, and comes
-// after delay unless err is set.
+// coldTopology returns the Topology of a cluster client whose slot map is empty, and
+// comes after delay unless err is set.
 func coldTopology(t *testing.T, delay time.Duration, err error) *Topology {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{
 		Addrs: []string{"127.0.0.1:1"}, // never dialed

@@ -15,15 +15,14 @@ import (
 // wasted too, it applies again, for as long as the overload has already lasted. With the limit
 // overloadMemory, the order is back to normal within 17 timeouts after the overload.
 //
-// For example, requests time out after 1 s, and the lock is overloaded:
+// For example, requests time out after 1 s, and a queue without credit is overloaded:
 //
-//	0 s  A second request times out during its hold, which uses up the credit. The rule
-//	     covers those that join before 1 s: between the ages of 0.5 s and 1.125 s, they
-//	     let the newest waiter go first.
+//	0 s  A second request times out during its hold, which starts the rule. It covers
+//	     the waiters that join before 1 s. Between the ages of 0.5 s and 1.125 s, they
+//	     let a newer waiter go first.
 //	1 s  New waiters are served in order. If the overload is over, so is the rule.
-//	2 s  One of them wastes its turn. The overload has lasted 3 s, counted from the
-//	     start of the request above, so the rule covers those that join before 5 s. The
-//	     periods grow in this way up to 16 s.
+//	2 s  One of them wastes its turn. The overload counts from -1 s, when that second
+//	     request began, so the rule now applies for 3 s. Its periods grow up to 16 s.
 //
 // A waiter that outlasts the expected timeout by an eighth regains its place (isOutlived).
 // Testing whether cancellations are timeouts (verdict) prolongs a few waits by as much.
