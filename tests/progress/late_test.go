@@ -2,12 +2,15 @@ package progress
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/attribute"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/advisory"
@@ -15,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // An opener returns the call with which a client requests the whole lock.
@@ -104,6 +108,35 @@ func TestALateWaiterLeavesTheQueueAndFailsOnTime(t *testing.T) {
 		}
 		z.MustUnlock(h)
 		z.AwaitAndUnlock(time.Second, next)
+	})
+}
+
+// The first caller is canceled before its reply, so no attempt has ended when the late
+// caller becomes the head. An attempt of its own would only delay the newest caller.
+func TestALateHeadGivesWayBeforeAnyReply(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z, recorder := fixture.New(t), fixture.NewRecorder()
+		lock := z.DirectClient(recorder.Options()...).RLock("orders")
+		z.MustUnlock(z.MustLock(lock))
+		z.WantError("pausing", z.Server.Pause(), nil)
+		first, cancel := context.WithCancel(z.Ctx())
+		fixture.StartWaiter(first, lock)
+		time.Sleep(time.Millisecond)
+		late := z.StartAcquire(lock.Lock, holdfast.WithWait(300*time.Millisecond))
+		time.Sleep(200 * time.Millisecond)
+		newest := z.StartAcquire(lock.Lock)
+		time.Sleep(95 * time.Millisecond)
+		cancel()
+		<-late.Done
+		madeNoAttempt := func(s sdktrace.ReadOnlySpan) bool {
+			return slices.Contains(s.Attributes(), attribute.Int("lock.attempts", 0))
+		}
+		if !slices.ContainsFunc(recorder.Ended(t, tracing.SpanAcquire), madeNoAttempt) {
+			t.Error("got an attempt by the late caller, want none")
+		}
+		z.WantError("resuming", z.Server.Resume(), nil)
+		z.AwaitAndUnlock(time.Second, newest)
 	})
 }
 
