@@ -100,7 +100,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 				a.waiter.follow()
 			}
 			h, err = a.wait(a.waiter)
-			// Only a reader that is told to overtake writers waits again.
+			// Only a reader that must overtake waiting writers waits again.
 			if err == nil || !a.watch.startOvertaking(a) {
 				break
 			}
