@@ -30,7 +30,9 @@ in a cycle does not wait with the context of its hold, the cycle cannot be
 confirmed, and is printed as a possible deadlock. Scripts may act on the JSON
 output, so that includes possible deadlocks only with --possible.
 
-Exits with 5 if there is a confirmed deadlock, but not for a possible one.`,
+Exits with 5 if there is a confirmed deadlock, but not for a possible one.
+
+` + lockstatus.DeadlockHelp,
 		Example: `  holdfast deadlocks
   holdfast deadlocks lock:orders:42 --json`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: o.completeNames,

@@ -29,7 +29,9 @@ waiters, are "plain".
   KIND     lock type; ends with "?" if the key may not be a lock (no lease)
   HELD     time held; "-" for up to 10 seconds or so, and for Redisson
   WAITERS  waiting clients; for a fair lock, the callers in its queue
-  LEASE    time until the lock or reservation expires unless it is renewed`,
+  LEASE    time until the lock or reservation expires unless it is renewed
+
+"holdfast show --help" describes the fields of --json.`,
 		Example: `  holdfast ls
   holdfast ls --kind plain,fair,rw
   holdfast ls 'lock:orders:*' -o json | jq -r '.[].name'`,

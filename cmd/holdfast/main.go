@@ -56,6 +56,7 @@ func rootCommand(stdout, stderr *os.File) *cobra.Command {
 		Long: `Inspect and release distributed locks on Redis, or run commands under them.
 
 Durations are written as 5 (seconds), 500ms, 10min, 1h30m, 1d or PT30S.
+Where Redisson takes -1, omit the flag.
 --kind ignores case and accepts type names, such as FairLock or rate-limiter.
 
 Exit statuses:

@@ -39,7 +39,9 @@ free until enough have been released.
 
 --permits sets the size, and can be repeated after a failure. Redisson does not
 record who holds a plain semaphore, so its permits would come on top of that
-size. Use --add for a plain semaphore that is shared with Java.
+size. Use --add for a plain semaphore that is shared with Java. If Redis does
+not reply, the change may have been applied, so check with "holdfast show"
+before you repeat --add.
 
 A semaphore without recorded holders looks like any other integer in Redis.
 It is resized only if --kind confirms what it is.`,

@@ -61,7 +61,18 @@ permit, which limits the number of concurrent jobs.
 
 The lock is held until the job has ended: the command and the processes that it
 started. Signals are forwarded to the command alone. If it exits after a stop
-signal, the remaining processes get that signal, and SIGKILL after --grace.
+signal, the remaining processes get that signal, and SIGKILL after --grace. In
+an interactive shell, Ctrl-C reaches the job directly, so SIGINT and SIGQUIT are
+not forwarded; use "kill -TERM". Ctrl-Z also suspends the renewals.
+
+A short --wait still acquires a free lock on a distant server, and cleaning up
+after an outage can take 3 seconds more. With --quorum, pass --cluster for
+clusters and put passwords into the URLs. Otherwise run must detect those, and
+may wait up to 4.5 seconds for a slow minority.
+
+run is not reentrant. If an enclosing run holds the lock or every permit, the
+inner one fails immediately. That needs HOLDFAST_RUNS, which sudo and "env -i"
+remove.
 
 If Redis stops responding, the job gets SIGKILL before the lock can expire, and
 SIGTERM earlier by --grace or half of --lease, whichever is shorter. If the lock
@@ -76,16 +87,17 @@ A restart or failover of Redis can lose the lock and admit a second holder.
 ` + supervisor.PlatformHelp + `
 
 The command inherits the environment, including REDISCLI_AUTH, and also gets:
-  HOLDFAST_LOCK   the names, separated by spaces
+  HOLDFAST_LOCK   the names, separated by spaces; empty if too long for Linux
   HOLDFAST_OWNER  one owner, even with several names
   HOLDFAST_TOKEN  with --kind fenced, one fencing token per name; else unset
   HOLDFAST_RUNS   lets a nested "holdfast run" detect that it would deadlock
 
 The exit status is the command's (128+N if signal N killed it), or:
-  5         it would wait forever for a lock of an enclosing "holdfast run"
+  5         it would wait forever for a lock of an enclosing "holdfast run";
+            with --wait or --no-wait, the status is that of a busy lock
   69        Redis is unreachable until --wait expires, or at the start if there
             is no --wait; or it rejects the login; or the wait ends during the
-            recovery delay or with too few replicas
+            recovery delay or with too few replicas, regardless of -E
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,

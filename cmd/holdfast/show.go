@@ -19,6 +19,7 @@ func showCommand(o *options) *cobra.Command {
 		SuggestFor: []string{"status", "get", "info", "inspect", "describe"},
 		Long: `Show a lock's holders and waiters, a semaphore's free permits, the count of a
 latch, or a rate limiter's rate, free permits and number of waiting clients.
+A rate limiter's Java waiters and per-client allowances are omitted.
 
 A client reports its host, process, call site and trace ID within about 10
 seconds of holding or waiting. Until then only a holder's client ID is known.
@@ -30,7 +31,9 @@ seconds to confirm the cycle, and prints it.
 If the server's recovery delay keeps a free lock from being granted, show prints
 the time left.
 
-Exits with 3 if one of the locks is free.`,
+Exits with 3 if one of the locks is free.
+
+` + lockstatus.StatusHelp,
 		Example: "  holdfast show lock:orders:42",
 		Args:    atLeastOneName, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {

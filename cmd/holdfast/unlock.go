@@ -35,6 +35,7 @@ or --whoever to release all.
 
 It releases one key on one server. For a quorum lock, repeat it on every server
 without a pause, because the holder restores missing members (see docs/cli.md).
+Semaphores, latches and rate limiters are not supported.
 
 Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 		Example: `  holdfast unlock lock:orders:42

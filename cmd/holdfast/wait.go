@@ -20,7 +20,8 @@ func waitCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait NAME", Short: "Wait until a lock is free, without acquiring it",
 		Long: `Wait until a lock is free, without acquiring it. Another client may acquire it
-immediately afterwards; to work under the lock, use "holdfast run".
+immediately afterwards; to work under the lock, use "holdfast run". Semaphores,
+latches and rate limiters are not supported.
 
 Exits with 75 if --wait or --timeout expires.`,
 		Example: "  holdfast wait lock:migration --wait 10m",

@@ -10,7 +10,7 @@ import (
 )
 
 // A Deadlock is a cycle as the commands print it. Its JSON form is a stable
-// interface, documented in docs/cli.md.
+// interface, documented in [DeadlockHelp].
 type Deadlock struct {
 	Cycle  []waitingCall `json:"cycle"`
 	Behind []Name        `json:"behind,omitempty"`

@@ -7,7 +7,7 @@ import (
 )
 
 // A Status is the state of a lock, semaphore, latch or rate limiter as the commands
-// print it. Its JSON form is a stable interface, documented in docs/cli.md.
+// print it. Its JSON form is a stable interface, documented in [StatusHelp].
 type Status struct {
 	Name    string       `json:"name"`
 	Kind    inspect.Kind `json:"kind"`

@@ -10,9 +10,10 @@ import (
 )
 
 // PlatformHelp is the paragraph of the help of run that depends on the operating system.
-const PlatformHelp = `To leave a daemon running after the job, start it with setsid. If "holdfast run"
-is killed with SIGKILL, the command dies too, but its children keep running and
-the lock expires after --lease.`
+const PlatformHelp = `To leave a daemon running after the job, start it with setsid; nohup is not
+enough. If "holdfast run" is killed with SIGKILL, the command dies too, but its
+children keep running and the lock expires after --lease. run reaps orphans, so
+it can be a container's entry point.`
 
 // lastSignal is SIGRTMAX.
 const lastSignal = 64
