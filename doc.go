@@ -206,12 +206,14 @@
 // [WithDeadlockDetection] and [WithDefaultMaxHold] limit the damage of locks that are
 // acquired in opposite order or never unlocked.
 //
-// [Getting started] has a sample for every primitive, and covers timeouts and error
-// handling. [Testing] shows how to test code that uses locks, and [Troubleshooting]
-// explains error and log messages.
+// [Getting started] is a tutorial, and the [Reference] has a sample for every primitive.
+// [Testing] shows how to test code that uses locks, [Going to production] is a checklist,
+// and [Troubleshooting] explains error and log messages.
 //
 // [Guarantees]: https://github.com/holdfast-go/holdfast/blob/main/docs/guarantees.md#after-a-failover
 // [Getting started]: https://github.com/holdfast-go/holdfast/blob/main/docs/getting-started.md
+// [Reference]: https://github.com/holdfast-go/holdfast/blob/main/docs/reference.md
+// [Going to production]: https://github.com/holdfast-go/holdfast/blob/main/docs/production.md
 // [Testing]: https://github.com/holdfast-go/holdfast/blob/main/docs/testing.md
 // [Troubleshooting]: https://github.com/holdfast-go/holdfast/blob/main/docs/troubleshooting.md
 package holdfast

@@ -119,7 +119,7 @@ func ExampleNew_telemetry() {
 	defer stop()
 	logger := slog.Default()
 
-	group := regexp.MustCompile(`^(lock:)?[A-Za-z]*`) // "lock:orders" for "lock:orders:42"
+	group := regexp.MustCompile(`^(lock:)?\{?[A-Za-z]*\}?`) // "lock:orders" for "lock:orders:42"
 	client, err := holdfast.New(rdb,
 		holdfast.WithTracerProvider(otel.GetTracerProvider()), // spans
 		holdfast.WithMeterProvider(otel.GetMeterProvider()),   // metrics

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// This file contains the code quoted in README.md and docs/getting-started.md.
+// This file contains the code quoted in README.md and docs/reference.md.
 // guide_samples_test.go checks the results that those pages describe.
 
 func readmeTryLock(ctx context.Context, lock holdfast.Lock, work task) error {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// This file contains the code quoted in docs/testing.md.
+// This file contains the code that docs/testing.md quotes or links to.
 
 // pay is the code under test in docs/testing.md.
 func pay(ctx context.Context, order holdfast.Lock, debit func(context.Context) error) error {
@@ -70,8 +70,14 @@ func (l failingLock) Do(context.Context, func(context.Context) error, ...holdfas
 // Both the fake and a real lock satisfy the interface.
 var _, _ doer = failingLock{}, holdfast.Lock(nil)
 
+// baseLock is an alias for embedding. struct{ holdfast.Lock } would not implement Lock,
+// because its field is named Lock and hides the method of that name.
 type baseLock = holdfast.Lock
 
+// A countingLock decorates a lock. Override each method that you want to intercept,
+// because the inner lock's Do and TryLock do not call your Lock. Functions that need the
+// lock's keys accept only the undecorated lock. They include MultiLock, RedLock, OwnerOf,
+// HolderOf, Observe and those of holdfasttest.
 type countingLock struct {
 	baseLock
 	calls atomic.Int64

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the commands of README.md and docs/installing.md unmodified in a copy of the working
-# tree that has no git history, with an empty module cache and no git configuration. It
-# leaves out "make test", which also runs the README's program against a server.
+# Runs the commands of README.md, docs/reference.md and docs/installing.md unmodified in a
+# copy of the working tree that has no git history, with an empty module cache and no git
+# configuration. It leaves out "make test", which also runs the README's program against a
+# server.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/scratch.sh
@@ -44,6 +45,7 @@ install_for_team() {
 
 cd "$scratch/holdfast"
 program=$(awk '/^```$/ && go { exit } go { print } /^```go$/ { go = 1 }' README.md) # the first Go block
+follow <docs/reference.md
 follow <README.md
 grep 'with the lock   no violations' "$scratch/output"
 grep 'TryLock is Lock with WithWait' "$scratch/output"

@@ -35,7 +35,7 @@
 // Semaphores are not reentrant. Do not wait for permits while holding some, unless there
 // are enough for all callers. The caller may wait for its own permits. It also waits
 // behind an earlier, larger request until that request's reservation pauses (see
-// docs/guarantees.md).
+// docs/internals/bounds.md).
 //
 // holdfast measures leases only by the server's clock. Redisson uses the client's clock,
 // so a Java process with a fast clock reclaims permits of a PermitSemaphore too early.

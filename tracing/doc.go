@@ -58,8 +58,13 @@
 // because their cost does not depend on cardinality.
 //
 // holdfast.renewals counts each member of a multi or quorum lock separately.
-// holdfast.quorum.failures includes attempts to restore a hold's missing member, and acquires
-// on a server that lacks replicas or is within its recovery delay, but no canceled calls.
+// An acquire counts in holdfast.quorum.failures if a server fails, cannot grant locks or
+// does not reply for 3 seconds. That includes attempts to restore a hold's missing
+// member, and acquires on a server that lacks replicas or is within its recovery delay. A
+// busy member, a slow reply or a canceled call is no failure, and an unused lock reports
+// nothing. lock.server is the address and database, as in "10.0.0.2:6379/0", or a
+// Sentinel client's position, as in "member 2". A lost member does not count in
+// holdfast.lost while a majority remains.
 //
 // Durations use the monotonic clock and support exemplars. They are recorded when a call
 // or hold ends, so the histograms do not show one that is stuck.

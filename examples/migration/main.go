@@ -1,5 +1,8 @@
 // Migration: long-running work that stops if its lock is lost, and that another process
 // can resume.
+//
+// The program checks its context between steps, and records each completed step. An
+// interrupted step may run twice, so make each idempotent.
 package main
 
 import (

@@ -53,7 +53,7 @@ func traceRedis(rdb redis.UniversalClient) error {
 
 // newClient returns a client that reports to the global providers.
 func newClient(rdb redis.UniversalClient, logger *slog.Logger) (*holdfast.Client, error) {
-	group := regexp.MustCompile(`^(lock:)?[A-Za-z]*`) // "lock:orders" for "lock:orders:42"
+	group := regexp.MustCompile(`^(lock:)?\{?[A-Za-z]*\}?`) // "lock:orders" for "lock:orders:42"
 	client, err := holdfast.New(rdb,
 		holdfast.WithTracerProvider(otel.GetTracerProvider()), // spans
 		holdfast.WithMeterProvider(otel.GetMeterProvider()),   // metrics

@@ -197,3 +197,30 @@ func TestTheReadmesClientHasFewSeriesAfter1100Orders(t *testing.T) {
 		t.Errorf("got %d series, want 40 to 499", series)
 	}
 }
+
+func TestTheReadmesPatternGroupsNamesByTheirFirstWord(t *testing.T) {
+	for name, want := range map[string]string{
+		"lock:orders:42":   "lock:orders",
+		"lock:{orders}:42": "lock:{orders}",
+		"lock:{orders:42}": "lock:{orders",
+		"lock:orders:{42}": "lock:orders",
+		"{orders}:42":      "{orders}",
+	} {
+		s := newService(t)
+		s.must(s.client.RLock(name).Do(t.Context(), func(context.Context) error { return nil }))
+		var collected metricdata.ResourceMetrics
+		s.must(s.metrics.Collect(t.Context(), &collected))
+		var got string
+		for _, scope := range collected.ScopeMetrics {
+			for _, m := range scope.Metrics {
+				if m.Name == tracing.MetricHoldDuration {
+					value, _ := m.Data.(metricdata.Histogram[float64]).DataPoints[0].Attributes.Value(tracing.AttrName)
+					got = value.AsString()
+				}
+			}
+		}
+		if got != want {
+			t.Errorf("%s: got the group %q, want %q", name, got, want)
+		}
+	}
+}

@@ -1,4 +1,8 @@
-// Wait until free: wait for a lock's release without acquiring it.
+// Wait until free: wait for a lock's release without acquiring it or delaying its waiters.
+//
+// Give the wait a deadline: it continues through outages, and can miss a release that
+// another acquire follows immediately. The lock may be held again when the wait ends, and
+// a free write lock may still have readers.
 package main
 
 import (

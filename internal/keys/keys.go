@@ -134,7 +134,7 @@ func Receipt(name, id string) string { return auxiliary("holdfast_done", name) +
 // names end up in two slots (see InOneSlot).
 //
 // The names N and {N} get the same result. Redisson and older versions of holdfast use
-// these keys for either name, so neither can move; see docs/security.md.
+// these keys for either name, so neither can move; see docs/internals/bounds.md.
 func auxiliary(prefix, name string) string {
 	if strings.Contains(name, "{") {
 		return prefix + ":" + name

@@ -1,4 +1,4 @@
-// Package dashboard_test tests that each alert in docs/observability.md fires only for a
+// Package dashboard_test tests that each alert in docs/production.md fires only for a
 // faulty workload, and that each metric appears on a panel of docs/grafana.json. It
 // records the metrics of a healthy and of a faulty workload in virtual time, and
 // evaluates every query with Prometheus's own engine.
@@ -73,11 +73,11 @@ func panels(t *testing.T) (all []query) {
 	return all
 }
 
-// alerts returns the PromQL blocks of docs/observability.md. The title of each is the
+// alerts returns the PromQL blocks of docs/production.md. The title of each is the
 // start of the line before it.
 func alerts(t *testing.T) (all []query) {
 	t.Helper()
-	blocks := strings.Split(string(readDoc(t, "observability.md")), "\n```promql\n")
+	blocks := strings.Split(string(readDoc(t, "production.md")), "\n```promql\n")
 	for i, block := range blocks[1:] {
 		before := strings.TrimSpace(blocks[i])
 		what, _, _ := strings.Cut(before[strings.LastIndex(before, "\n")+1:], ":")
@@ -87,7 +87,7 @@ func alerts(t *testing.T) (all []query) {
 	return all
 }
 
-// Each alert in docs/observability.md uses only metrics and labels that exist, fires for
+// Each alert in docs/production.md uses only metrics and labels that exist, fires for
 // the faulty workload, and never fires for the healthy one.
 func TestEveryAlertFiresOnlyForTheFaultyWorkload(t *testing.T) {
 	healthy, faulty := recordHealthyWorkload(t), recordFaultyWorkload(t)

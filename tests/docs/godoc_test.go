@@ -216,7 +216,7 @@ func TestCommentsNameTheMethodsOfAliases(t *testing.T) {
 // locks must warn about it.
 func TestNamesAreDocumentedAsDedicatedKeys(t *testing.T) {
 	const phrase = "dedicated key"
-	for _, page := range []string{"README.md", "docs/getting-started.md"} {
+	for _, page := range []string{"README.md", "docs/reference.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -21,12 +21,12 @@ var (
 
 // Each sentinel error has a table row with its meaning and an action. The rows are in the
 // order of errors.go, with ErrLost first.
-func TestGettingStartedListsEverySentinelError(t *testing.T) {
+func TestTheReferenceListsEverySentinelError(t *testing.T) {
 	source, err := os.ReadFile("errors.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile("docs/getting-started.md")
+	text, err := os.ReadFile("docs/reference.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestGettingStartedListsEverySentinelError(t *testing.T) {
 		documented = append(documented, match[1])
 	}
 	if len(declared) == 0 || !slices.Equal(documented, declared) {
-		t.Errorf("complete error rows in docs/getting-started.md: got %v, want %v", documented, declared)
+		t.Errorf("complete error rows in docs/reference.md: got %v, want %v", documented, declared)
 	}
 	if slices.Index(documented, "ErrLost") != 0 {
 		t.Errorf("got rows %v, want ErrLost first", documented)
@@ -46,8 +46,8 @@ func TestGettingStartedListsEverySentinelError(t *testing.T) {
 }
 
 // A standalone server accepts a name that a cluster rejects, and Do returns the
-// ErrNotAcquired of an inner lock with the text that the page shows.
-func TestThePitfallsInGettingStartedAreReal(t *testing.T) {
+// ErrNotAcquired of an inner lock with the text that the tutorial shows.
+func TestThePitfallsInTheGuidesAreReal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		page, err := os.ReadFile("docs/getting-started.md")
@@ -55,8 +55,8 @@ func TestThePitfallsInGettingStartedAreReal(t *testing.T) {
 			t.Fatal(err)
 		}
 		z := fixture.New(t)
-		if !strings.Contains(string(page), "A standalone server accepts `a{b`") {
-			t.Error("the page does not warn that a standalone server accepts names that a cluster rejects")
+		if !strings.Contains(readFile(t, "docs/reference.md"), "A standalone server accepts `a{b`") {
+			t.Error("the reference does not warn that a standalone server accepts names that a cluster rejects")
 		}
 		z.MustUnlock(z.MustLock(z.Client.RLock("a{b")))
 
@@ -122,7 +122,7 @@ func TestTheIndexListsEveryExample(t *testing.T) {
 }
 
 // The primitives are the results of Client's methods that have a name in Redis.
-func TestGettingStartedHasASampleForEveryPrimitive(t *testing.T) {
+func TestTheReferenceHasASampleForEveryPrimitive(t *testing.T) {
 	calls := []string{"TryLock", "Lead", "WithRetry"}
 	client, named := reflect.TypeFor[*holdfast.Client](), reflect.TypeFor[interface{ Name() string }]()
 	for i := range client.NumMethod() {
@@ -133,16 +133,26 @@ func TestGettingStartedHasASampleForEveryPrimitive(t *testing.T) {
 	if !slices.Contains(calls, "RateLimiter") {
 		t.Fatalf("got %v, want all primitives", calls)
 	}
-	page := readFile(t, "docs/getting-started.md")
+	page := readFile(t, "docs/reference.md")
 	for _, call := range calls {
-		_, section, _ := strings.Cut(page, "\n## `"+call+"`\n")
-		section, _, _ = strings.Cut(section, "\n## ")
-		want := []string{"### Sample", "### Results", "### Limits"}
-		if got := heading.FindAllString(section, -1); !slices.Equal(got, want) {
-			t.Errorf("%s: got headings %q, want %q", call, got, want)
+		_, section, _ := strings.Cut(page, "\n### `"+call+"`\n")
+		section, _, _ = strings.Cut(section, "\n##")
+		sample := goBlock.FindString(section)
+		if strings.Contains(section, "[sample](../README.md#") {
+			sample = strings.Join(goBlocks(t, "README.md"), "")
 		}
-		if !strings.Contains(goBlock.FindString(section), "."+call+"(") {
+		if !strings.Contains(sample, "."+call+"(") {
 			t.Errorf("%s: got no sample that calls it", call)
 		}
+	}
+}
+
+// The tutorial's program is compiled with the other Go blocks. Its handler must be the one
+// that examples/http-handler tests.
+func TestTheTutorialEndsWithTheTestedHandler(t *testing.T) {
+	blocks := goBlocks(t, "docs/getting-started.md")
+	_, handler, found := strings.Cut(blocks[len(blocks)-1], "\nfunc pay(")
+	if !found || !strings.Contains(readFile(t, "examples/http-handler/main.go"), handler) {
+		t.Errorf("got the handler\n%s\nwant that of examples/http-handler", handler)
 	}
 }

@@ -22,12 +22,12 @@ var (
 	shellWord = regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`)
 )
 
-// The redis-cli commands in docs/cli.md work as described: the observed holder loses the
-// lock, and the next waiter acquires it within a second.
+// The redis-cli commands in the notes for operators work as described: the observed holder
+// loses the lock, and the next waiter acquires it within a second.
 func TestTheDocumentedRedisCLICommandsFreeALock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		text, err := os.ReadFile("docs/cli.md")
+		text, err := os.ReadFile("docs/internals/redis-operators.md")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -151,7 +151,7 @@ func TestEveryOptionHasARow(t *testing.T) {
 // documentedAsIgnored returns the types for which the manual says that an option has no effect.
 func documentedAsIgnored(t *testing.T) map[string][]string {
 	const code = "`(\\w+)`"
-	_, section, _ := strings.Cut(readFile(t, "docs/getting-started.md"), "\n## Options without effect\n")
+	_, section, _ := strings.Cut(readFile(t, "docs/internals/bounds.md"), "\n## Options without effect\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	ignored := map[string][]string{"WithoutDirectHandoff": allTypes} // deprecated, so the manual omits it
 	for _, line := range captures(`(?m)^\| (.*)$`, section) {

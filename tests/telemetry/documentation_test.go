@@ -25,9 +25,13 @@ import (
 
 const page = "docs/observability.md"
 
-// tableRows returns the rows of the page's table under a heading, without the header row.
+// tableRows returns the rows of the manual's table under a heading, without the header row.
 func tableRows(t *testing.T, heading string) [][]string {
 	t.Helper()
+	page := page
+	if heading == "Lost locks" || heading == "Log messages" {
+		page = "docs/troubleshooting.md"
+	}
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -109,12 +113,12 @@ func TestTheManualListsEveryTelemetryConstant(t *testing.T) {
 		return slices.Clone(code[i])
 	}
 	for heading, want := range map[string][]string{
-		"Spans":        block(tracing.SpanAcquire),
-		"Attributes":   block(string(tracing.AttrName)),
-		"Events":       block(tracing.EventSubscribe),
-		"Metrics":      block(tracing.MetricHeld),
-		"Errors":       block("_OTHER"),
-		"Loss reasons": block(string(tracing.LossKeyGone)),
+		"Spans":      block(tracing.SpanAcquire),
+		"Attributes": block(string(tracing.AttrName)),
+		"Events":     block(tracing.EventSubscribe),
+		"Metrics":    block(tracing.MetricHeld),
+		"Errors":     block("_OTHER"),
+		"Lost locks": block(string(tracing.LossKeyGone)),
 	} {
 		var listed []string
 		for _, row := range tableRows(t, heading) {
@@ -229,6 +233,12 @@ func TestTheManualMatchesTheEmittedMetricsAndAttributes(t *testing.T) {
 	}
 	for _, row := range tableRows(t, "Attributes") {
 		key := codeSpans(row[0])[0]
+		if row[2] == "all" {
+			row[2] = ""
+			for _, span := range tableRows(t, "Spans") {
+				row[2] += span[0]
+			}
+		}
 		if want := slices.Sorted(maps.Keys(on[key])); !slices.Equal(codeSpans(row[2]), want) {
 			t.Errorf("%s: got spans %v on the page, want %v", key, codeSpans(row[2]), want)
 		}
@@ -263,12 +273,12 @@ func TestTheManualListsEveryLogMessage(t *testing.T) {
 	slices.Sort(logged)
 	logged = slices.Compact(logged)
 	var listed []string
-	for _, row := range tableRows(t, "Logs") {
+	for _, row := range tableRows(t, "Log messages") {
 		listed = append(listed, codeSpans(row[0])...)
 	}
 	slices.Sort(listed)
 	if len(logged) == 0 || !slices.Equal(listed, logged) {
-		t.Errorf("section Logs: got\n%s\nwant\n%s", strings.Join(listed, "\n"), strings.Join(logged, "\n"))
+		t.Errorf("section Log messages: got\n%s\nwant\n%s", strings.Join(listed, "\n"), strings.Join(logged, "\n"))
 	}
 }
 

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -73,4 +76,45 @@ func TestTheSentinelSampleKeepsAHoldThroughAFailover(t *testing.T) {
 		t.Errorf("with ReadOnly: got %v, want READONLY", err)
 	}
 	holdThroughFailover(t, func() redis.UniversalClient { return dialSentinel(sentinel.Name, sentinel.Addrs()) }, sentinel.Nodes[0], sentinel.Nodes[1])
+}
+
+// The request has ended when the shutdown begins, but the goroutine that it started still
+// has to acquire the lock twice.
+func TestShutDownWaitsForAsynchronousWork(t *testing.T) {
+	t.Parallel()
+	redisServer := redistest.Start(t)
+	rdb := redis.NewClient(&redis.Options{Addr: redisServer.Addr()})
+	client := newClient(t, rdb)
+	lock := client.RLock(reportLock)
+	var background sync.WaitGroup
+	shuttingDown, audited := make(chan struct{}), make(chan error, 1)
+	audit := func(ctx context.Context) error {
+		<-shuttingDown
+		return lock.Do(ctx, func(ctx context.Context) error { return ctx.Err() })
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_ = lock.Do(r.Context(), func(held context.Context) error {
+			background.Go(func() { audited <- lock.Do(holdfast.WithoutHolds(held), audit) })
+			return nil
+		})
+	}))
+	defer server.Close()
+	server.Config.RegisterOnShutdown(func() { close(shuttingDown) })
+	response, err := server.Client().Post(server.URL, "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+
+	if err := shutDown(server.Config, &background, client, rdb); err != nil {
+		t.Errorf("shutDown: got %v, want nil", err)
+	}
+	select {
+	case err := <-audited:
+		if err != nil {
+			t.Errorf("the audit: got %v, want nil", err)
+		}
+	default:
+		t.Error("got an unfinished audit after the shutdown, want a finished one")
+	}
 }
