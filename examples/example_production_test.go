@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// This file contains the code quoted in docs/production.md. production_samples_test.go runs
-// it through a failover of real servers, and through a shutdown.
+// This file contains the code quoted in docs/production.md. production_samples_test.go
+// runs it through a failover of real servers, and through a shutdown.
 
 func dialCluster(nodes []string) redis.UniversalClient {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{

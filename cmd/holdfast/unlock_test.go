@@ -128,9 +128,9 @@ func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	}
 }
 
-// The script in docs/internals/redis-operators.md releases only the given owner, and deletes
-// the key after the last one. The documented message then wakes a waiting writer before its
-// next poll.
+// The script in docs/internals/redis-operators.md releases only the given owner, and
+// deletes the key after the last one. The documented message then wakes a waiting writer
+// before its next poll.
 func TestTheDocumentedScriptReleasesEveryLockType(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, testDocumentedReleaseScript)

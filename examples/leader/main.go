@@ -6,9 +6,9 @@
 //
 // Set ADDR=127.0.0.1:8081, and the same REDIS_URL, to start a second instance. ADDR must be
 // an address that the other processes can reach. They forward requests to it over plain HTTP.
-// Followers trust the value, so restrict access to Redis and the network. An observation can
-// be stale, so a process serves requests only while its own hold is valid, and never forwards
-// a request twice.
+// Followers trust the value, so restrict access to Redis and the network. An observation
+// can be stale, so a process serves requests only while its own hold is valid, and never
+// forwards a request twice.
 //
 //   - Without a reachable leader, the response is 503 with Retry-After.
 //   - If the leader fails during a request or takes over 3 seconds, a follower responds with

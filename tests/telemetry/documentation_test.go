@@ -25,7 +25,7 @@ import (
 
 const page = "docs/observability.md"
 
-// tableRows returns the rows of the manual's table under a heading, without the header row.
+// tableRows returns the rows of the manual's table under a heading, without its header.
 func tableRows(t *testing.T, heading string) [][]string {
 	t.Helper()
 	page := page

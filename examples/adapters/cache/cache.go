@@ -32,8 +32,8 @@ type Cache struct {
 	fills singleflight.Group
 }
 
-// Get returns the value of key, and loads it if no process has done so. If ctx is done, Get
-// returns, but the fill goes on for the other callers.
+// Get returns the value of key, and loads it if no process has done so. If ctx is done,
+// Get returns, but the fill goes on for the other callers.
 func (c *Cache) Get(ctx context.Context, key string) (string, error) {
 	if value, err := c.Store.Get(ctx, key); !errors.Is(err, ErrMiss) {
 		return value, err

@@ -33,7 +33,8 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// received returns the spans and metrics, each as "<service> <name>", and the number of traces.
+// received returns the spans and metrics, each as "<service> <name>", and the number
+// of traces.
 func (c *collector) received() (names []string, traces int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
