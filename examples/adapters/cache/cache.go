@@ -61,6 +61,12 @@ func (c *Cache) fill(ctx context.Context, key string) (value string, err error) 
 		if value, err = c.Load(ctx, key); err != nil {
 			return err
 		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		// An interrupted write could take effect after the lock is released.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		defer cancel()
 		return c.Store.Set(ctx, key, value)
 	})
 	return value, err

@@ -29,10 +29,10 @@ func (s *remoteStore) Get(_ context.Context, key string) (string, error) {
 	return "", ErrMiss
 }
 
-func (s *remoteStore) Set(_ context.Context, key, value string) error {
+func (s *remoteStore) Set(ctx context.Context, key, value string) error {
 	time.Sleep(roundTrip)
-	s.values.Store(key, value)
-	return nil
+	s.values.Store(key, value) // a canceled write still takes effect
+	return ctx.Err()
 }
 
 // newCaches returns the caches of n processes, and the counter of their loads.
@@ -82,6 +82,37 @@ func TestTheFirstCallerDoesNotCancelTheFill(t *testing.T) {
 		}
 		if value, err := caches[0].Get(t.Context(), "price"); value != "42" || err != nil || loads.Load() != 1 {
 			t.Errorf("the second caller: got %q, %v after %d loads, want 42 after 1", value, err, loads.Load())
+		}
+	})
+}
+
+// An interrupted write could take effect after the lock is released.
+func TestTheFillsDeadlineDoesNotInterruptTheWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		caches, _ := newCaches(t, 1)
+		caches[0].Load = func(ctx context.Context, _ string) (string, error) {
+			deadline, _ := ctx.Deadline()
+			time.Sleep(time.Until(deadline) - roundTrip/2)
+			return "42", nil
+		}
+		if value, err := caches[0].Get(t.Context(), "price"); value != "42" || err != nil {
+			t.Errorf("got %q, %v, want 42", value, err)
+		}
+	})
+}
+
+func TestALoadThatEndsAfterTheDeadlineIsNotStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		caches, _ := newCaches(t, 1)
+		caches[0].Load = func(ctx context.Context, _ string) (string, error) {
+			<-ctx.Done()
+			return "42", nil
+		}
+		if _, err := caches[0].Get(t.Context(), "price"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Get: got %v, want the fill's deadline", err)
+		}
+		if _, err := caches[0].Store.Get(t.Context(), "price"); !errors.Is(err, ErrMiss) {
+			t.Errorf("the store: got %v, want ErrMiss", err)
 		}
 	})
 }
