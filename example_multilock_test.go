@@ -1,24 +1,17 @@
-package multilock_test
+package holdfast_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"log"
-	"log/slog"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/multilock"
 )
 
-var _ *multilock.Multi // go vet looks up the names of examples in the imports
-
 // A multi lock can combine a quorum lock with a lock on a single server.
-func ExampleMulti_quorum() {
+func ExampleClient_MultiLock_quorum() {
 	ctx := context.Background()
 	var clients []*holdfast.Client
 	var members []holdfast.Lock
@@ -40,7 +33,7 @@ func ExampleMulti_quorum() {
 	// multi(lock:report, red(lock:orders, lock:orders, lock:orders, lock:orders, lock:orders)) <nil>
 }
 
-func ExampleMulti_Do() {
+func ExampleClient_MultiLock_do() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -58,7 +51,7 @@ func ExampleMulti_Do() {
 }
 
 // The hold's context carries a hold of each member.
-func ExampleMulti_Lock() {
+func ExampleClient_MultiLock_lock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -78,7 +71,7 @@ func ExampleMulti_Lock() {
 }
 
 // One busy member makes the attempt fail.
-func ExampleMulti_TryLock() {
+func ExampleClient_MultiLock_tryLock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -93,7 +86,7 @@ func ExampleMulti_TryLock() {
 }
 
 // ForceUnlock also releases members that were acquired separately.
-func ExampleMulti_ForceUnlock() {
+func ExampleClient_MultiLock_forceUnlock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -109,7 +102,7 @@ func ExampleMulti_ForceUnlock() {
 }
 
 // The members may have different holders.
-func ExampleMulti_IsLocked() {
+func ExampleClient_MultiLock_isLocked() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -126,7 +119,7 @@ func ExampleMulti_IsLocked() {
 	// true <nil>
 }
 
-func ExampleMulti_Name() {
+func ExampleClient_MultiLock_name() {
 	client, stop := start()
 	defer stop()
 	alice, bob := client.RLock("lock:alice"), client.RLock("lock:bob")
@@ -134,23 +127,4 @@ func ExampleMulti_Name() {
 
 	fmt.Println(both.Name())
 	// Output: multi(lock:alice, lock:bob)
-}
-
-// start returns a client that is connected to a new in-process server.
-func start() (client *holdfast.Client, stop func()) {
-	server, err := miniredis.Run()
-	if err != nil {
-		log.Fatal(err)
-	}
-	server.ClockTTL(true) // expire keys in real time
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
-	client, err = holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-	if err != nil {
-		log.Fatal(err)
-	}
-	return client, func() {
-		_ = client.Close()
-		_ = rdb.Close()
-		server.Close()
-	}
 }

@@ -1,21 +1,17 @@
-package fairlock_test
+package holdfast_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"log"
-	"log/slog"
 	"time"
-
-	"github.com/alicebob/miniredis/v2"
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 )
 
 // Do waits behind all earlier callers, in any process.
-func Example_do() {
+func ExampleClient_FairLock_do() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -32,7 +28,7 @@ func Example_do() {
 }
 
 // The holder reenters without joining the queue.
-func Example_lock() {
+func ExampleClient_FairLock_lock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -53,7 +49,7 @@ func Example_lock() {
 }
 
 // A wait of 0 makes a single attempt.
-func Example_tryLock() {
+func ExampleClient_FairLock_tryLock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -67,23 +63,4 @@ func Example_tryLock() {
 	_, err = printer.TryLock(ctx, 0, 0) // another owner
 	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
 	// Output: true
-}
-
-// start returns a client that is connected to a new in-process server.
-func start() (client *holdfast.Client, stop func()) {
-	server, err := miniredis.Run()
-	if err != nil {
-		log.Fatal(err)
-	}
-	server.ClockTTL(true) // expire keys in real time
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
-	client, err = holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-	if err != nil {
-		log.Fatal(err)
-	}
-	return client, func() {
-		_ = client.Close()
-		_ = rdb.Close()
-		server.Close()
-	}
 }
