@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/locking"
 	"github.com/holdfast-go/holdfast/internal/quorum"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/engines"
@@ -22,7 +23,7 @@ func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
 	e := engines.New(t, "client", backend.Config{Redis: rdb})
-	claims, err := engine.NewClaims(t.Context(), t.Context(), engine.ClaimOptions{}, (*engine.Lock)(rlock.New(e, "orders", "orders")))
+	claims, err := engine.NewClaims(t.Context(), t.Context(), engine.ClaimOptions{}, rlock.New(e, "orders", "orders", locking.LockOptions{}))
 	if err != nil {
 		t.Fatal(err)
 	}

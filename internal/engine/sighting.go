@@ -17,7 +17,7 @@ type Sighting struct {
 
 // SightLease identifies the lock's hold by the end of its lease. It returns the errors of
 // [Lock.RemainingTTL].
-func SightLease(ctx context.Context, l *Lock) (Sighting, error) {
+func (l *Lock) SightLease(ctx context.Context) (Sighting, error) {
 	sent := time.Now()
 	ttl, err := l.RemainingTTL(ctx)
 	s := Sighting{Held: err == nil}
