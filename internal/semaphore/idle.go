@@ -26,17 +26,17 @@ import (
 // half of the minimum idle time. If no request gets through for idle, the semaphore
 // expires with no lease left, so creating it again cannot exceed the limit.
 //
-// Clients of this version without the option. Their waiters keep nothing alive. The
+// Clients without the option. Their waiters keep nothing alive. The
 // holders of a PermitSemaphore extend a TTL to the end of their lease. Those of a
 // Semaphore leave the counter's TTL alone, because it may come from Redisson's
 // trySetPermits(permits, ttl). They keep the sorted set of holders instead, so an expiry
 // is a deletion: they lose their holds, which count until then.
 //
-// Older versions extend no TTL, but their leases are in the formula whenever a client
-// with the option runs it. Beyond that, holdersGrace keeps the holders of a Semaphore
-// counted if their lease is at most a minute. The holders of a PermitSemaphore, in Go or
-// Java, copy the counter's TTL to the sorted set and disappear with it. Redisson does not
-// record the holders of a Semaphore at all. In these cases the limit can be exceeded.
+// The leases of other clients are in the formula whenever a client with the option runs it.
+// Beyond that, holdersGrace keeps the holders of a Semaphore counted if their lease is at
+// most a minute. Java's holders of a PermitSemaphore copy the counter's TTL to the sorted
+// set and disappear with it, and Redisson does not record the holders of a Semaphore at all.
+// In these two cases the limit can be exceeded.
 
 //go:embed idle.lua
 var idleSource string

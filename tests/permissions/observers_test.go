@@ -64,7 +64,7 @@ func TestTheDocumentedACLForObserversIsSufficientForAWriteLockOnACluster(t *test
 	})
 }
 
-// This user may access only the key and the channels that earlier versions used.
+// This user may access the lock's key and channels, but not the value's key.
 func TestAnACLWithoutTheValuesKeyRefusesOnlyValues(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		fixture.SetUser(z.T, []*redistest.Server{z.Server},

@@ -41,8 +41,8 @@ func TestLatchIgnoresTheNameThatDiffersByBraces(t *testing.T) {
 	}
 }
 
-// Older versions do not mark a generation with the name of its latch. A waiter on either
-// name takes such a generation as its own latch having been set again, and returns.
+// Before stored format 4, a generation has no mark for the name of its latch. A waiter on
+// either name takes such a generation as its own latch having been set again, and returns.
 func TestLatchNoticesAnUnmarkedGeneration(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"orders", "{orders}"} {

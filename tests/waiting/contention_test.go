@@ -248,8 +248,8 @@ func TestANewHeadAcquiresWhenTheHoldersLeaseExpires(t *testing.T) {
 	})
 }
 
-// Redisson and older clients listen only on the shared channel, so a release must publish
-// there even if it offers a turn to a queued waiter.
+// Redisson listens only on the shared channel, so a release must publish there
+// even if it offers a turn to a queued waiter.
 func TestEveryReleaseIsPublishedOnTheSharedChannel(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
