@@ -272,8 +272,6 @@
 //   - outsider/polling uses WithPolling with an interval of 20 ms.
 //   - outsider/multi uses a multi lock of the contended lock and an uncontended one.
 //   - outsider/redisson is Redisson's RLock.
-//   - outsider/baseline is holdfast at the commit that -baseline names. 03cc1ee ignores
-//     the queue, and 6953d00 joins it.
 //
 // The window starts after 2.5 s and lasts 4 s, regardless of -seconds. The results are in
 // the column of the outsider's library, which -peers must select. They are the throughput
@@ -303,13 +301,14 @@
 // # References
 //
 // Two more columns compare holdfast with itself: holdfast-fair uses FairLock, and
-// holdfast-baseline is the commit that -baseline names. The run extracts that commit with
-// git archive, into holdfast-bench in the user's cache directory, and compiles
-// internal/worker against it with the current dependencies. The holdfast column runs the
-// same source. If the commit is not in the git history, the column is skipped with a
-// message. A reference never counts as the best peer. The column "by the worse reference"
-// divides holdfast's value by that of the worse one measured. holdfast-nested, in the
-// busy and transfer workloads, is a reference too, but does not count in that column.
+// holdfast-baseline is the last release, or the commit that -baseline names. The run
+// extracts that commit with git archive, into holdfast-bench in the user's cache
+// directory, and compiles internal/worker against it with the current dependencies. The
+// holdfast column runs the same source. If the commit is not in the git history, the
+// column is skipped with a message. A reference never counts as the best peer. The column
+// "by the worse reference" divides holdfast's value by that of the worse one measured.
+// holdfast-nested, in the busy and transfer workloads, is a reference too, but does not
+// count in that column.
 //
 // # Idle standbys
 //
@@ -443,7 +442,7 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	set.Float64Var(&f.seconds, "seconds", 1, "measured seconds per workload, library and round")
 	set.StringVar(&f.only, "only", "", "run only the workloads that match this `regexp`: "+workloadNames())
 	set.StringVar(&f.peers, "peers", "", "run only the libraries that match this `regexp`")
-	set.StringVar(&f.baseline, "baseline", "03cc1ee", "the `commit` of holdfast that the holdfast-baseline column measures")
+	set.StringVar(&f.baseline, "baseline", "977bea79", "the `commit` of holdfast that the holdfast-baseline column measures")
 	set.BoolVar(&f.quick, "quick", false, "smoke test with small sizes and one round; the figures are meaningless")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
 	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs, contend/lock, overload/lock/5ms and stall workloads into this `directory`")

@@ -24,7 +24,6 @@ var outsiders = []outsider{
 	{"polling", "polling waiter", isSubject, worker.Outsider{Poll: contendedPoll}},
 	{"multi", "multi lock", isSubject, worker.Outsider{Multi: true}},
 	{"redisson", "Redisson", func(p peer) bool { return isRedisson(p) && hasRedisson() }, worker.Outsider{}},
-	{"baseline", "older client", isBaseline, worker.Outsider{}},
 }
 
 func outsiderWorkloads() (all []workload) {

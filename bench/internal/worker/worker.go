@@ -1,6 +1,6 @@
 // Package worker is the part of the standby, admission, outsider and overload workloads
 // that runs in child processes. It is compiled against both this tree and the baseline
-// commit, so it may use only the holdfast API that existed at 03cc1ee.
+// commit, so it may use only the holdfast API of the last release.
 package worker
 
 import (
