@@ -64,8 +64,8 @@ func TestShowDoesNotScanWithoutWaiters(t *testing.T) {
 	}
 }
 
-// Without client info, as for Redisson or an older client, show and ls identify the
-// holder from the owner ID alone, and unlock still releases the lock.
+// Without client info, as for Redisson, show and ls identify the holder from the owner ID
+// alone, and unlock still releases the lock.
 func TestCommandsWorkWithoutClientInfo(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -81,7 +81,7 @@ func TestCommandsWorkWithoutClientInfo(t *testing.T) {
 	status, out, stderr := runCLI(t, url, "show", "orders:42")
 	want(t, "show of a Redisson lock", status, cli.ExitOK, out+stderr, "holder   Redisson client "+java+", thread 42\n", "owner    "+java+":42, hold count 2\n", "expires  in 2", "waiters  0")
 	status, out, stderr = runCLI(t, url, "show", "stock")
-	want(t, "show of an older client's lock", status, cli.ExitOK, out+stderr, "holder   billing-7\n", "owner    "+hold.Owner()+"\n", "waiters  1", "1.       Redisson client "+java+", thread 43\n")
+	want(t, "show of a lock without client info", status, cli.ExitOK, out+stderr, "holder   billing-7\n", "owner    "+hold.Owner()+"\n", "waiters  1", "1.       Redisson client "+java+", thread 43\n")
 	if strings.Contains(out, "since") {
 		t.Errorf("got\n%s\nwant no acquisition time, which is unknown", out)
 	}
