@@ -1,6 +1,7 @@
 package configuration
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
@@ -39,6 +40,20 @@ func TestEveryLockIsAPointer(t *testing.T) {
 	}
 	if first := rw.ReadLock(); rw.ReadLock() != first {
 		t.Error("ReadLock: got two different locks, want the same one")
+	}
+}
+
+// The error of a closed client names the lock that the call tried to acquire.
+func TestACopiedFencedLockIsIndependentOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	c := newIdleClient(t)
+	original := c.FencedLock("a")
+	copied := *original
+	*original = *c.FencedLock("b")
+	_ = c.Close()
+	_, err := copied.Lock(t.Context())
+	if failure := new(holdfast.LockError); !errors.As(err, &failure) || failure.Name != "a" {
+		t.Errorf(`got %v, want an error about "a"`, err)
 	}
 }
 
