@@ -176,6 +176,9 @@ func TestALargeRequestGetsItsTurn(t *testing.T) {
 
 func TestLargeAndSmallRequestsUseTheAllowance(t *testing.T) {
 	forEachSaturation(t, func(z *fixture.Env, s saturation) {
+		// How long permits lie idle in one cycle depends on the order in which the two clients
+		// arrive, and ten cycles are too few to average that out.
+		s.duration = 30 * s.interval
 		s.saturate("large", s.limiter(z.DirectClient()), 3, max(s.rate*3/10, 1))
 		s.saturate("small", s.limiter(z.DirectClient()), 50, 1)
 		s.finish(0.95)
