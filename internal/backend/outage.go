@@ -51,7 +51,7 @@ func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
 
 	o := &outage{lock: lock, key: key, after: sent, leases: script.RefusesWrites(err)}
 	if recovery := (*script.RecoveryError)(nil); errors.As(err, &recovery) {
-		o.after = recovery.Until // renewals succeed during a recovery delay
+		o.after = recovery.Until // renewals succeed during a recovery delay or a grace period
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,7 +97,8 @@ func (b *Backend) RecordSuccess(key string, sent time.Time, leases bool) {
 		l.servers[server] = health
 	}
 	o := l.current
-	recovered := o != nil && !sent.Before(o.after) && (leases || !o.leases) && b.Topology.ServerOf(o.key) == server
+	recovered := o != nil && !sent.Before(o.after) && (leases || !o.leases) && b.Topology.ServerOf(o.key) == server &&
+		!b.Confirmer.MayBePaused(key, o.after)
 	if recovered {
 		l.current, l.skipped = nil, 0
 	}

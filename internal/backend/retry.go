@@ -25,6 +25,9 @@ type RetryState struct {
 	Stop        <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
 	LastAttempt time.Time       // when the latest attempt began
 	ShortWait   *ShortWait      // its first attempt ends with any outcome; may be nil
+	// KeptLease is the lease of a lock that the call keeps during a grace period, or 0. Its
+	// attempts renew that lease.
+	KeptLease time.Duration
 
 	backOff LazyBackOff
 	// busyAt is when the lock was last found busy. It is zero if an error has been
@@ -167,8 +170,8 @@ func outlasts(ctx context.Context, t time.Time) bool {
 // lastPollSlack is the most time that a last attempt allows for a late timer or goroutine.
 const lastPollSlack = 10 * time.Millisecond
 
-// nextPause returns the time until the next attempt. A recovery delay has a known end, so
-// it does not count against the policy. Attempts during the delay acquire nothing, but
+// nextPause returns the time until the next attempt. A recovery delay or a grace period has a
+// known end, so it does not count against the policy. Attempts during it acquire nothing, but
 // notice a change of server, and keep the error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
 	if s.unrecognized.Record(script.IsUnrecognized(err)) {
@@ -176,7 +179,11 @@ func (s *RetryState) nextPause(err error) time.Duration {
 	}
 	var recovery *script.RecoveryError
 	if errors.As(err, &recovery) {
-		return min(max(time.Until(recovery.Until), 0), time.Second)
+		interval := time.Second
+		if s.KeptLease > 0 && recovery.Grace {
+			interval = min(interval, max(s.KeptLease/3, MinPollInterval))
+		}
+		return min(max(time.Until(recovery.Until), 0), interval)
 	}
 	if rest := time.Until(s.pauseEnd); rest > 0 {
 		return rest

@@ -2,6 +2,7 @@ package script
 
 import (
 	"errors"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -13,10 +14,13 @@ import (
 // admit fails the operations of a batch that cannot be confirmed. It reports whether any
 // are left.
 func (f *Confirmer) admit(to processor, batch []*Call) (left bool) {
+	if key, found := heedingKey(batch); found {
+		f.stateOf(f.topology.ServerOf(key)).tried.Store(sinceEpoch(time.Now()))
+	}
 	p, err := f.primaryFor(to, batch[0].ops[0].Keys[0])
-	var noGrants error
+	var refused refusal
 	if err == nil {
-		noGrants, err = f.preflight(p, f.topology.unverified(batch), batch)
+		refused, err = f.preflight(p, f.topology.unverified(batch), batch)
 	}
 	var moved map[string]bool
 	switch {
@@ -26,21 +30,17 @@ func (f *Confirmer) admit(to processor, batch []*Call) (left bool) {
 			// sent, so no redirect would show that their slots have left it.
 			f.topology.ReloadSlots()
 		}
-		if ConnectionLost(err) {
-			err = unwritten{unsent{err}}
-		} else {
-			err = unsent{explainUnauthenticated(err)}
-		}
-	case noGrants != nil:
+		err = unsentBecause(err)
+	case refused != refusal{}:
 		moved = f.movedFrom(p, grantKeys(batch))
 	}
 	for _, c := range batch {
 		for i := range c.ops {
-			switch op := &c.ops[i]; {
+			switch reason := refused.beforeSending(&c.ops[i]); {
 			case err != nil:
 				c.Replies[i].Err = err
-			case noGrants != nil && op.trust == trustGrant && !moved[op.Keys[0]]:
-				c.Replies[i].Err = unsent{noGrants}
+			case reason != nil && !moved[c.ops[i].Keys[0]]:
+				c.Replies[i].Err = unsent{reason}
 			default:
 				left = true
 			}
@@ -62,37 +62,38 @@ func grantKeys(batch []*Call) (keys []string) {
 }
 
 // preflight returns an error unless the witness and WAIT work on p, and reach the same
-// server as the given keys. noGrants is why p grants none of the batch's new locks, if so.
+// server as the given keys. refused is why p grants none of the batch's new locks, if so.
 // It sends nothing in the steady state. Its witness starts the marker.
 //
 // A delay that the client remembers is only a reason to ask again. Another server may have
 // the address by now, whose delay has ended, or starts only with this witness.
-func (f *Confirmer) preflight(p *primary, keys []string, batch []*Call) (noGrants, err error) {
+func (f *Confirmer) preflight(p *primary, keys []string, batch []*Call) (refused refusal, err error) {
 	ctx, wasReady := f.topology.background, p.ready.Load()
 	var grants []string
-	if p.isRecovering() || p.replaced.Load() {
+	if p.mayRefuse() || p.replaced.Load() {
 		grants = grantKeys(batch)
 	}
 	if !wasReady || len(grants) > 0 {
-		witness := f.witnessCommand(ctx, p)
+		w := f.newWitness(p, confirms)
+		witness := w.command(ctx)
 		process(ctx, p.to, witness)
-		if _, noGrants, err = f.readWitness(p, witness); err != nil {
-			return nil, err
+		if _, refused, err = f.readWitness(w, witness); err != nil {
+			return refusal{}, err
 		}
 	}
 	if err := f.topology.verifyRoute(p.to, p.marker, keys); err != nil {
-		return nil, err
+		return refusal{}, err
 	}
 	if !wasReady && f.WaitsForReplicas() {
 		// This comes last, because a proxy may close the connection on WAIT.
 		wait := newCommand(ctx, "wait", 0, 1)
 		if process(ctx, p.to, wait); wait.Err() != nil {
-			return nil, explainWaitError(wait.Err())
+			return refusal{}, explainWaitError(wait.Err())
 		}
 	}
 	var delay *RecoveryError
-	if noGrants != nil && !errors.As(noGrants, &delay) {
-		return noGrants, nil // the marker has not started
+	if refused.delay != nil && !errors.As(refused.delay, &delay) {
+		return refused, nil // the marker has not started
 	}
 	if !wasReady {
 		p.ready.Store(true)
@@ -101,11 +102,11 @@ func (f *Confirmer) preflight(p *primary, keys []string, batch []*Call) (noGrant
 		// The endpoint may have become a proxy. Renewals do not depend on this probe,
 		// because it can fail where they work, as at maxmemory.
 		if err := f.topology.verifyRoute(p.to, p.marker, grants); err != nil {
-			return err, nil
+			return refusal{delay: err}, nil
 		}
 		p.replaced.Store(false)
 	}
-	return noGrants, nil
+	return refused, nil
 }
 
 // Check verifies that a primary can confirm locks, and starts its marker.
@@ -128,5 +129,5 @@ func (f *Confirmer) Check(node *redis.Client) (recovering, err error) {
 		return nil, err
 	}
 	v := f.processWitnessed(f.topology.background, p, nil)
-	return v.recovering, v.err
+	return v.delay, v.err
 }

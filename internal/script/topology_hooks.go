@@ -31,6 +31,7 @@ func (t *Topology) checkPipelines(to processor, key string) error {
 		}
 	}
 	alone, _ := echoes[0].Text()
+	t.keysRewritten.Store(alone != key)
 	if pipelined, _ := echoes[1].Text(); pipelined == alone {
 		t.pipelines.Store(pipelinesSafe)
 	} else {

@@ -1,48 +1,172 @@
--- Witness: report for how long this server has been the primary with its current data.
--- It is sent by itself after a batch, on the same connection; see confirm.go.
--- KEYS[1]  marker, a hash: ARGV[1] -> "<replication ID>:<start in ms>"; "write" -> 1.
---          Only "holdfast show" reads the other fields, which are times in ms: "until" is
---          the end of the longest delay, and "due" the latest failure to start the marker.
+-- Witness: identify the server, and report whether it may grant new locks. It follows a
+-- batch on the same connection (confirm.go, grace.go), and holders send it by itself
+-- (backend/failover.go).
+-- KEYS[1]  with a recovery delay, the recovery marker, a permanent hash:
+--            ARGV[1] -> "<replication ID>:<start in ms>". Only "holdfast show" reads the
+--            other fields, which are times in ms: "until" is the end of the longest delay,
+--            and "due" the latest failure to start the marker.
+--          with a grace period, the epoch marker, a hash with a TTL:
+--            "epoch" -> "<name> <replication ID> <run ID> <user> <paused>". user is the
+--            only client that has seen it, or *. paused is 1 once its grace period has
+--            started, which lasts while the TTL exceeds twice ARGV[5].
+--          with acknowledgements, either one also has "write" -> 1.
+--          otherwise a key of any type, which need not exist; the command is routed by it
 -- ARGV[1]  replicas that must acknowledge
--- ARGV[2]  the client's recovery delay in ms, or 0
--- returns  {server time in microseconds, age of the marker in ms}. The age is 0 without a
---          recovery delay, and -1 if too few replicas are online to start the marker.
+-- ARGV[2]  recovery delay in ms, or 0
+-- ARGV[3]  grace period in ms, or 0
+-- ARGV[4]  1 to read the server's memory, otherwise 0
+-- ARGV[5]  least TTL of the epoch marker, ms
+-- ARGV[6]  the client's token
+-- ARGV[7]  a name for a new epoch
+-- ARGV[8]  the field "epoch" as the client last saw it, or empty
+-- ARGV[9]  "old" if that marker may have expired, "idle" if the client holds no lock
+-- Reply    {1, ID, promoted, now, age, epoch, grace, policy, evicted, evicting}
+--          ID        the replication ID, or empty if INFO does not show it
+--          promoted  1 if the server has been a replica
+--          now       server time in microseconds, if ARGV[1] or ARGV[2] is not 0
+--          age       of the recovery marker in ms; -1 if too few replicas are online
+--          epoch     the field of that name, or empty if there is no epoch marker
+--          grace     what is left of the grace period, ms
+--          policy    maxmemory-policy, or empty if it was not read or evicts nothing
+--          evicted   how many keys the server has evicted
+--          evicting  1 if it is about to evict locks
+--          READONLY or NOREPLICAS if the server accepts no writes, and so cannot verify holds
+-- Idempotent: a marker starts once for each replication ID, and an epoch has at most one
+-- grace period, which counts from the start of the epoch.
+local marker, acks, delay, grace = KEYS[1], ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
+local confirms = acks ~= '0' or delay > 0
+
+-- Runs a command that may be forbidden. From Redis 7.0, checking the permission first keeps
+-- a denial out of the ACL log.
+local function try(...)
+  if redis.acl_check_cmd then
+    local known, permitted = pcall(redis.acl_check_cmd, ...)
+    if not (known and permitted) then return nil end
+  end
+  return redis.pcall(...)
+end
+local function info(section)
+  local text = try('INFO', section)
+  return type(text) == 'string' and text or ''
+end
+local function has(text, part) return string.find(text, part, 1, true) end
+local function number(text, field) return tonumber(string.match(text, '\n' .. field .. ':(%d+)')) or 0 end
 
 -- A write that changes nothing. It fails on a replica. At maxmemory it succeeds, and Redis
 -- then accepts the script's other writes.
-redis.call('HDEL', KEYS[1], '')
--- From Redis 7.2, WAIT covers only the connection's own effective writes. A renewal may
--- have made none, but it relies on the earlier write that it found.
-if ARGV[1] ~= '0' then redis.call('HSET', KEYS[1], 'write', '1') end
+if confirms then
+  redis.call('HDEL', marker, '')
+  -- From Redis 7.2, WAIT covers only the connection's own effective writes. A renewal may
+  -- have made none, but it relies on the earlier write that it found.
+  if acks ~= '0' then redis.call('HSET', marker, 'write', '1') end
+else
+  local function isRefusal(reply)
+    return type(reply) == 'table' and (has(reply.err, 'READONLY ') or has(reply.err, 'NOREPLICAS '))
+  end
+  -- A key that is no marker may not be a hash, and Redis would count the error. So the write
+  -- goes to one that never exists, whose name is derived as in keys.derived. An ACL of exact
+  -- key names or a migrating slot leaves only KEYS[1].
+  local unused = marker .. (has(marker, '{') and '' or ':{' .. marker .. '}') .. ':holdfast_unused'
+  local write = grace == 0 and try('HDEL', unused, '')
+  if write ~= 0 and not isRefusal(write) then write = try('HDEL', marker, 'holdfast:no-such-field') end
+  if isRefusal(write) then return write end
+end
 
-local time = redis.call('TIME')
-local micros = time[1] * 1000000 + time[2]
-if ARGV[2] == '0' then return {micros, 0} end
-
--- Unlike the run ID, the replication ID changes whenever a process is promoted.
-local info = redis.call('INFO', 'replication')
-local _, at = string.find(info, 'master_replid:', 1, true)
-if not at then return redis.error_reply('ERR INFO does not report master_replid') end
-if not string.find(info, 'role:master', 1, true) then -- a writable replica
+local time = confirms and redis.call('TIME')
+local micros = time and time[1] * 1000000 + time[2] or 0
+local replication = delay > 0 and redis.call('INFO', 'replication') or info('replication')
+if has(replication, 'role:slave') then -- a writable replica
   return redis.error_reply("READONLY You can't write against a read only replica.")
 end
-local id, now = string.sub(info, at + 1, at + 40), math.floor(micros / 1000)
+-- Unlike the run ID, the replication ID changes whenever a process is promoted.
+local id = string.match(replication, 'master_replid:(%x+)')
+local promoted = string.find(replication, 'master_replid2:0*[1-9a-f]')
+if delay > 0 and not id then return redis.error_reply('ERR INFO does not report master_replid') end
 
--- Each number of acknowledgements has its own field, because it has its own start.
-local marker, ends = unpack(redis.call('HMGET', KEYS[1], ARGV[1], 'until'))
-local start = marker and string.sub(marker, 1, 40) == id and tonumber(string.sub(marker, 42))
-if start and start <= now then
-  if start + ARGV[2] > math.max(now, tonumber(ends) or 0) then
-    redis.call('HSET', KEYS[1], 'until', string.format('%.0f', start + ARGV[2]))
+-- Returns the age of the recovery marker, which it starts if necessary. Each number of
+-- acknowledgements has its own field, because it has its own start.
+local function recoveryAge()
+  local now = math.floor(micros / 1000)
+  local stored, ends = unpack(redis.call('HMGET', marker, acks, 'until'))
+  local start = stored and string.sub(stored, 1, 40) == id and tonumber(string.sub(stored, 42))
+  if start and start <= now then
+    if start + delay > math.max(now, tonumber(ends) or 0) then
+      redis.call('HSET', marker, 'until', string.format('%.0f', start + delay))
+    end
+    return now - start
   end
-  return {micros, now - start}
+  redis.call('HSET', marker, 'due', string.format('%.0f', now))
+  -- Until enough replicas follow this server, they may be acknowledging renewals for the old
+  -- primary, whose holders would outlast the delay.
+  local _, online = string.gsub(replication, 'state=online', '')
+  if online < tonumber(acks) then return -1 end
+  redis.call('HSET', marker, acks, string.format('%s:%.0f', id, now), 'until', string.format('%.0f', now + delay))
+  redis.call('HDEL', marker, 'due')
+  return 0
 end
-redis.call('HSET', KEYS[1], 'due', string.format('%.0f', now))
 
--- Until enough replicas follow this server, they may be acknowledging renewals for the old
--- primary, whose holders would outlast the delay.
-local _, online = string.gsub(info, 'state=online', '')
-if online < tonumber(ARGV[1]) then return {micros, -1} end
-redis.call('HSET', KEYS[1], ARGV[1], string.format('%s:%.0f', id, now), 'until', string.format('%.0f', now + ARGV[2]))
-redis.call('HDEL', KEYS[1], 'due')
-return {micros, 0}
+-- Updates the epoch marker. Returns its field, and what is left of the grace period.
+local function updateEpoch()
+  local life, token, knownState = tonumber(ARGV[5]), ARGV[6], ARGV[9]
+  local format, shortID = '^(%w+) (%x+) (%x+) (%S+) ([01])$', string.sub(id, 1, 12)
+  local stored, storedTTL = redis.call('HGET', marker, 'epoch'), redis.call('PTTL', marker)
+  local name, markedID, run, user, paused = string.match(stored or '', format)
+  local knownName, knownID, knownRun, knownUser = string.match(ARGV[8], format)
+  local ttl, mayHaveLost = storedTTL, false
+  if markedID ~= shortID or knownName and knownName ~= name then
+    local server = info('server')
+    local thisRun = string.match(server, 'run_id:(' .. string.rep('%x', 12) .. ')')
+    if not thisRun then return '', 0 end
+    local young = 1000 * number(server, 'uptime_in_seconds') < life
+    -- Resharding brings markers and clients from nodes that this one has not replaced.
+    local function isPredecessor(otherID, otherRun)
+      return young or otherRun == thisRun or not has(server, '_mode:cluster') or has(replication, 'master_replid2:' .. otherID)
+    end
+    -- A master also changes its ID when it gets its first replica, or has had none for long.
+    -- Its epoch then continues.
+    if markedID ~= shortID and (run ~= thisRun or promoted) then
+      mayHaveLost = name and isPredecessor(markedID, run)
+      name, run, user, paused, ttl = ARGV[7], thisRun, user or token, '0', 2 * life
+    end
+    if not mayHaveLost and knownName and knownName ~= name and isPredecessor(knownID, knownRun) then
+      -- Tests flush the database between cases, and its only user knows that this lost no
+      -- lock. A full cache may evict the marker again and again.
+      local harmless = knownID == shortID and (knownState == 'idle' and knownUser == token or
+        number(info('stats'), 'evicted_keys') > 0 and not has(info('commandstats'), 'cmdstat_flush'))
+      mayHaveLost = not harmless and (knownState ~= 'old' or young and knownRun ~= thisRun)
+    end
+  end
+  if ttl < life then ttl = 2 * life end
+  if mayHaveLost and paused == '0' then paused, ttl = '1', ttl + grace end
+  local value = table.concat({name, shortID, run, user == token and user or '*', paused}, ' ')
+  -- If an ACL forbids a TTL, fail before creating the key.
+  if storedTTL == -2 then redis.call('PEXPIRE', marker, life) end
+  if value ~= stored then redis.call('HSET', marker, 'epoch', value) end
+  if ttl ~= storedTTL then redis.call('PEXPIRE', marker, string.format('%.0f', ttl)) end
+  return value, math.max(ttl - 2 * life, 0)
+end
+
+-- Returns the last three values of the reply. Locks are in danger if the memory is nearly
+-- full, and the policy prefers them: for their short TTLs, or because few keys have one.
+local function readMemory()
+  local memory = info('memory')
+  local policy, limit = string.match(memory, '\nmaxmemory_policy:(%S+)'), number(memory, 'maxmemory')
+  if not policy or policy == 'noeviction' or limit == 0 then return '', 0, 0 end
+  local evicted = number(info('stats'), 'evicted_keys')
+  local used = number(memory, 'used_memory') - number(memory, 'mem_not_counted_for_evict')
+  if used < 0.95 * limit or not has(policy, 'volatile') then return policy, evicted, 0 end
+  local keys, expiring = 0, 0
+  for all, withTTL in string.gmatch(info('keyspace'), 'keys=(%d+),expires=(%d+)') do
+    keys, expiring = keys + all, expiring + withTTL
+  end
+  return policy, evicted, (policy == 'volatile-ttl' or expiring < 1000 and expiring < keys) and 1 or 0
+end
+
+local age, epoch, graceLeft, policy, evicted, evicting = 0, '', 0, '', 0, 0
+if delay > 0 then
+  age = recoveryAge()
+elseif grace > 0 and id then
+  epoch, graceLeft = updateEpoch()
+end
+if id and ARGV[4] == '1' then policy, evicted, evicting = readMemory() end
+return {1, id or '', promoted and 1 or 0, micros, age, epoch, graceLeft, policy, evicted, evicting}
