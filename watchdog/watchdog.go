@@ -138,6 +138,18 @@ func (w *Watchdog) Len() int {
 	return w.heap.size
 }
 
+// DueSince returns when the oldest renewal or deadline that the watchdog has yet to process
+// was due, or the current time if it is not behind.
+func (w *Watchdog) DueSince() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	at := w.now()
+	if w.heap.size > 0 {
+		at = min(at, w.heap.node(0).at)
+	}
+	return w.epoch.Add(time.Duration(at))
+}
+
 // Close removes all entries, stops the goroutine and waits for it to exit. Replies that
 // arrive later are discarded.
 //

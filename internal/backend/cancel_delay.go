@@ -9,12 +9,15 @@ import (
 // waits for the warning to be written. A healthy logger takes microseconds for that.
 //
 // Exclusion is not affected. A lock cannot expire until a margin after its trust window, and
-// the wait takes at most half of that. Err returns no nil in the meantime, and the client
-// frees a lost lock only after it has canceled the contexts; see holding.Owner.Lapsed and
-// group.Hold.memberEnded. If the key is already gone, the wait adds to a detection time that
-// is far longer.
+// the wait ends within half of that margin, however late the loss is noticed. A process that
+// resumes from a pause therefore does not wait at all: another owner may have the lock by
+// then. Err returns no nil during the wait, and the client frees a lost lock only after it has
+// canceled the contexts; see holding.Owner.Lapsed and group.Hold.memberEnded. If the key is
+// already gone, the wait adds to a detection time that is far longer.
 const (
 	maxCancelDelay = 2 * time.Millisecond
+	// usualMargin is the least margin of a lease of 40 ms or more.
+	usualMargin = 10 * time.Millisecond
 	// sharedDelayPeriod is how long later losses share the deadline of the first. It exceeds
 	// every lease whose margin shortens the delay.
 	sharedDelayPeriod = 100 * time.Millisecond
@@ -33,7 +36,7 @@ type cancelDelay struct {
 
 // RecordMargin records the margin of a trust window that has just begun.
 func (b *Backend) RecordMargin(margin time.Duration) {
-	if margin/2 >= maxCancelDelay {
+	if margin >= usualMargin {
 		return
 	}
 	d, now := &b.cancelDelay, time.Now()
@@ -45,28 +48,43 @@ func (b *Backend) RecordMargin(margin time.Duration) {
 	d.leastMargin, d.marginUntil = margin, now.Add(sharedDelayPeriod)
 }
 
-func (d *cancelDelay) deadline() time.Time {
+// deadline returns when a wait that begins now must end, if no trust window that it could
+// affect has ended before windowEnd.
+func (d *cancelDelay) deadline(windowEnd time.Time) time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	now := time.Now()
+	now, margin := time.Now(), usualMargin
 	if now.Sub(d.began) >= sharedDelayPeriod {
 		d.began = now
 	}
 	if now.Before(d.marginUntil) {
-		return d.began.Add(d.leastMargin / 2)
+		margin = d.leastMargin
 	}
-	return d.began.Add(maxCancelDelay)
+	return earlier(d.began.Add(min(maxCancelDelay, margin/2)), windowEnd.Add(margin/2))
+}
+
+// cancelDeadline returns until when the cancellation of one of b's holds may wait.
+func (b *Backend) cancelDeadline(trustedUntil time.Time) time.Time {
+	// After a pause, the watchdog may report a loss that is on time before one that is overdue.
+	// No trust window that it has yet to report ended before its oldest work was due.
+	return b.cancelDelay.deadline(earlier(trustedUntil, b.Watchdog.DueSince()))
 }
 
 // LossLogWaiter returns the function that a hold which has just been lost calls before it
-// cancels its contexts. It waits briefly for b's logger. members are the clients of a multi or
-// quorum hold, any of whose watchdogs may call it.
-func (b *Backend) LossLogWaiter(members ...*Backend) (wait func()) {
-	deadline := b.cancelDelay.deadline()
+// cancels its contexts. It waits briefly for b's logger. trustedUntil is the end of the hold's
+// trust window. members are the clients of a multi or quorum hold, any of whose watchdogs may
+// call it.
+func (b *Backend) LossLogWaiter(trustedUntil time.Time, members ...*Backend) (wait func()) {
+	deadline := b.cancelDeadline(trustedUntil)
 	for _, m := range members {
-		if own := m.cancelDelay.deadline(); own.Before(deadline) {
-			deadline = own
-		}
+		deadline = earlier(deadline, m.cancelDeadline(trustedUntil))
 	}
 	return func() { b.Relay.Logs.Settle(deadline) }
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
 }
