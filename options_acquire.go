@@ -43,8 +43,9 @@ func applyAcquireOptions(op string, l locking.Named, opts ...AcquireOption) (loc
 // logged and counted as lost only if the program still relies on it: it runs in Do, has
 // called the hold's Context or Done method, or calls Unlock or Extend too late.
 //
-// Without renewals, a deleted key may go undetected until Unlock, Extend or the end of
-// the lease.
+// While the program relies on the hold, the client checks it as often as it would renew it,
+// every 10 seconds by default. A check extends nothing, and an outage does not end the hold.
+// Otherwise, a deleted key may go undetected until Unlock, Extend or the end of the lease.
 //
 // A read lock whose lease exceeds the client's watchdog timeout must still be confirmed
 // every third of that timeout. It is lost if Redis is unreachable for the whole timeout.

@@ -21,7 +21,8 @@ import (
 // expire if the process dies. If another process will release them, acquire them with
 // [WithLease] and pass on the hold's Owner. Then discard the hold without unlocking it.
 // The client logs the end of that lease as a loss only if you have called the hold's
-// Context or Done method, or call Unlock or Extend after the lease has ended.
+// Context or Done method, or call Unlock or Extend after the lease has ended. If you have
+// called either method, the hold is also lost soon after another process releases a permit.
 //
 // Do not use the same name for a Semaphore or a [CountDownLatch], because all three store
 // their count under that key.

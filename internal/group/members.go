@@ -81,12 +81,19 @@ func (h *Hold) Commit() {
 // LeftToExpire implements [holding.MemberHold].
 func (h *Hold) LeftToExpire() bool { return h.life.LeftToExpire() }
 
-// MarkInUse implements [holding.MemberHold].
+// MarkInUse implements [holding.MemberHold]. It marks the members too, because each checks
+// its own fixed lease. Join marks those that arrive later.
 func (h *Hold) MarkInUse() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.life.InUse() {
+		return
+	}
 	if h.life.MarkInUse() {
 		h.logLoss(h.life.Err)
+	}
+	for _, member := range h.members {
+		member.MarkInUse()
 	}
 }
 
@@ -147,13 +154,16 @@ func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 		h.latest = append(slices.DeleteFunc(slices.Clone(h.latest), l.Owns), m)
 		delete(h.unanswered, l)
 	}
-	committed := h.committed
+	committed, inUse := h.committed, h.life.InUse()
 	h.mu.Unlock()
 	if !ok {
 		return false
 	}
 	if committed {
 		m.Commit()
+	}
+	if inUse {
+		m.MarkInUse()
 	}
 	m.OnEnd(h.memberEnded)
 	if time.Now().Before(h.ExtendedUntil()) {

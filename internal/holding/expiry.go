@@ -20,7 +20,7 @@ func (o *Owner) leaseRanOut(h *Hold, now time.Time) bool {
 // Expire is End for a hold whose fixed lease has expired.
 func (l *Lifecycle) Expire(cause error) bool {
 	if l.Err == nil {
-		l.leftToExpire = !l.inUse && l.cancelFirst == nil
+		l.leftToExpire = !l.inUse
 	}
 	return l.End(cause)
 }
@@ -40,14 +40,25 @@ func (l *Lifecycle) MarkInUse() (unreported bool) {
 	return unreported
 }
 
+// InUse reports whether MarkInUse has been called. The mutex must be held.
+func (l *Lifecycle) InUse() bool { return l.inUse }
+
 // LeftToExpire implements MemberHold.
 func (h *Hold) LeftToExpire() bool { return h.lifecycle.LeftToExpire() }
 
 // MarkInUse implements MemberHold.
 func (h *Hold) MarkInUse() {
-	h.owner.mu.Lock()
-	defer h.owner.mu.Unlock()
+	o := h.owner
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if h.lifecycle.inUse {
+		return
+	}
 	if h.lifecycle.MarkInUse() {
 		h.logLoss()
+	}
+	// Rescheduling a renewal that is in flight would send it again.
+	if o.needsCheck() && !o.restoresSharedTTL() && !o.wantsRenewal(o.renewedAt.Add(o.renewalInterval())) {
+		o.schedule()
 	}
 }
