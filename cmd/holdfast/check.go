@@ -23,6 +23,8 @@ func checkCommand(o *options) *cobra.Command {
 		Use: "check", Short: "Check a Redis server's version, configuration and permissions",
 		Long: `Check a Redis server's version, role and eviction policy, and the ACL
 permissions that this user needs for a lock type. Prints one problem per line.
+Warns if the address leads to several servers, or if the sentinels or the
+cluster know a replica that is not replicating.
 
 With --recovery-delay or --replica-acks, it also verifies what they require, and
 starts the delay that follows first use. Pass the same values and --prefix as
@@ -50,6 +52,9 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 					return err
 				}
 				err = client.Check(ctx)
+				for _, text := range findBrokenReplicas(ctx, conn) {
+					warnings.add(text)
+				}
 				if err == nil {
 					fmt.Fprintln(o.stderr, warnings.summary())
 					printAdvice(ctx, conn, failover, lease)

@@ -52,6 +52,14 @@ func (w *checkWarnings) Handle(_ context.Context, record slog.Record) error {
 	return nil
 }
 
+// add prints and counts a warning that the command itself has found.
+func (w *checkWarnings) add(text string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.others++
+	w.warn("%s", inspect.Text(text))
+}
+
 // summary returns the result of a check that did not fail.
 func (w *checkWarnings) summary() string {
 	w.mu.Lock()
