@@ -9,9 +9,9 @@
 #                               "bug: no undo" or "probe: NeverStale"
 #
 # The table lists each configuration's distinct states and run time in seconds (two
-# workers on two cores), as measured at the given commit. An asterisk marks a heavily
-# loaded machine, and two asterisks a single worker on it. The other checks take a
-# few seconds each.
+# workers on two cores), as measured at the given commit, or else at the one that added
+# the row. An asterisk marks a heavily loaded machine, and two asterisks a single worker
+# on it. The other checks take a few seconds each.
 #
 #   name     states     s      commit   contents
 #   pair       717,406   29    f6e24a1  two plain lock owners; one renews and hands off
@@ -32,6 +32,9 @@
 #   delay       48,760   58**  0360a41  three nodes, the delay alone
 #   acks           430    6**  0360a41  three nodes, two acknowledgements alone
 #   ack            128    7**  0360a41  two nodes, one acknowledgement alone
+#   grace      183,436   16**           the grace period, with every loss and any client
+#   marked      23,334    2**           the same if every loss leaves a marker
+#   known        9,702    2**           the same if every client knew an earlier epoch
 set -euo pipefail
 cd "$(dirname "$0")/../docs/internals/model"
 only=${1:-.}
@@ -65,8 +68,9 @@ both="$failover Nodes={x,y,z} Acks=1 Delay=2"
 delay="$failover Nodes={x,y,z} Acks=0 Delay=2"
 acks="$failover Nodes={x,y,z} Acks=2 Delay=0"
 ack="$failover Nodes={x,y} Acks=1 Delay=0"
+grace='Owners={a,b} Lease=4 Period=2'
 
-# faults NAME... prints the constant Faults of Failover.tla.
+# faults NAME... prints the constant Faults of Failover.tla and Grace.tla.
 faults() {
 	local list
 	printf -v list '"%s",' "$@"
@@ -148,6 +152,9 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check holds 'delay' Failover "$delay $(faults overlap restart flush skew bounce)" none Exclusion
 	check holds 'acks' Failover "$acks $(faults split return)" none Exclusion
 	check holds 'ack' Failover "$ack $(faults split return overlap)" none Exclusion
+	check holds 'grace' Grace "$grace $(faults promotion unmarked restart flush newcomer)" none ExclusionWithEvidence
+	check holds 'marked' Grace "$grace $(faults promotion newcomer)" none Exclusion
+	check holds 'known' Grace "$grace $(faults promotion unmarked restart flush)" none Exclusion
 
 	# Each mutation is a value of the constant Bug. Its comment gives the equivalent bug in
 	# the code.
@@ -250,6 +257,32 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	bug Exclusion 'run ID' Failover "$both $(faults split overlap)"
 	# The marker starts while the replicas still acknowledge for the old primary.
 	bug Exclusion 'marker before the replicas' Failover "$both $(faults split)"
+	# The mutations of Grace.tla must find two holders although there was evidence.
+	graced() { bug ExclusionWithEvidence "$1" Grace "$grace $(faults "${@:2}")"; }
+	# Evidence starts no grace period.
+	bug ExclusionWithEvidence 'no grace period' Grace "${grace/Period=2/Period=0} $(faults promotion)"
+	# The witness replaces a marker of another epoch without starting a grace period.
+	graced 'old marker ignored' promotion newcomer
+	# The witness disregards the epoch that its client knew.
+	graced 'known epoch ignored' restart
+	# A new epoch keeps the old marker's record that the grace period has been started.
+	graced 'grace period inherited' promotion
+	# On a new connection, the client only compares the marker with the one that it knew.
+	graced 'marker only read' promotion
+	# The witness precedes the acquire in the pipeline.
+	graced 'check before the acquire' flush
+	# Verification checks that the key exists, and does not restore a lost Extend.
+	graced 'lease not restored' promotion
+	# Holders verify only their newest holds.
+	graced 'only recent holds' promotion
+	# Holders compare only the replication ID, which a flush does not change.
+	graced 'flush not noticed' flush
+	# A client verifies once per epoch, and misses a hold whose reply arrives afterward.
+	graced 'late grant not verified' promotion
+	# The same, for the reply to an Extend that the failover lost.
+	graced 'late Extend not verified' promotion
+	# A hold takes the epoch of its witness, although a flush may precede the witness.
+	graced 'epoch from the check' flush newcomer
 
 	# Each check removes one option or one condition of Failover.tla from a configuration
 	# that holds, and must find two holders. Omitting other faults shortens the search.
@@ -272,6 +305,9 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	needs 'acks alone, equal clocks' "$ack" split skew
 	needs 'acks alone, no role changes' "$ack" split bounce
 	needs 'acks alone, one failover at a time' "$acks" split overlap
+	# The same for the conditions of Grace.tla.
+	check ExclusionWithEvidence 'needs: verification in the grace period' Grace "$grace $(faults promotion slow)" none ExclusionWithEvidence
+	check ExclusionWithEvidence 'needs: grace period, no deleted lock' Grace "$grace $(faults delete)" none ExclusionWithEvidence
 
 	# A probe claims that a state never occurs. TLC must refute it, which shows that the
 	# model reaches the state in its comment.
@@ -301,10 +337,15 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	step NeverGrantedAgain delay overlap
 	step NeverGrantedAgain acks split
 	step NeverSurvives both split
+	# A new lock after a grace period, and a restored lease and a rollback during one.
+	probe NeverAfterGrace Grace "$grace $(faults promotion)"
+	check NeverRestored 'probe: NeverRestored' Grace "$grace $(faults promotion)" none then NeverRestored
+	check NeverRolledBack 'probe: NeverRolledBack' Grace "$grace $(faults promotion)" none then NeverRolledBack
 	# Known limits, which docs/internals/verification.md describes. TLC must confirm each.
 	check Count 'limit: a late copy raises the count' PlainLock "$alone" none Count
 	check PlaceKept 'limit: most of a quota was waited for' FairQueue "${mixed/Limit=TRUE/Limit=FALSE}" none PlaceKept
 	check Served 'limit: reads longer than the patience' ReadWrite "${turns/Read=1/Read=4}" none then Served
+	check Exclusion 'limit: no evidence of an empty restart' Grace "$grace $(faults restart newcomer)" none Exclusion
 }
 
 wait
