@@ -6,9 +6,10 @@
 --            other fields, which are times in ms: "until" is the end of the longest delay,
 --            and "due" the latest failure to start the marker.
 --          with a grace period, the epoch marker, a hash with a TTL:
---            "epoch" -> "<name> <replication ID> <run ID> <user> <paused>". user is the
---            only client that has seen it, or *. paused is 1 once its grace period has
---            started, which lasts while the TTL exceeds twice ARGV[5].
+--            "epoch" -> "<name> <replication ID> <run ID> <user> <pause>". user is the
+--            only client that has seen it, or *. pause is 0 before a grace period, "over"
+--            after it, and otherwise its length in ms. It lasts while the TTL exceeds twice
+--            ARGV[5].
 --          with acknowledgements, either one also has "write" -> 1.
 --          otherwise a key of any type, which need not exist; the command is routed by it
 -- ARGV[1]  replicas that must acknowledge
@@ -108,9 +109,9 @@ end
 -- Updates the epoch marker. Returns its field, and what is left of the grace period.
 local function updateEpoch()
   local life, token, knownState = tonumber(ARGV[5]), ARGV[6], ARGV[9]
-  local format, shortID = '^(%w+) (%x+) (%x+) (%S+) ([01])$', string.sub(id, 1, 12)
+  local format, shortID = '^(%w+) (%x+) (%x+) (%S+) (%w+)$', string.sub(id, 1, 12)
   local stored, storedTTL = redis.call('HGET', marker, 'epoch'), redis.call('PTTL', marker)
-  local name, markedID, run, user, paused = string.match(stored or '', format)
+  local name, markedID, run, user, pause = string.match(stored or '', format)
   local knownName, knownID, knownRun, knownUser = string.match(ARGV[8], format)
   local ttl, mayHaveLost = storedTTL, false
   if markedID ~= shortID or knownName and knownName ~= name then
@@ -126,7 +127,7 @@ local function updateEpoch()
     -- Its epoch then continues.
     if markedID ~= shortID and (run ~= thisRun or promoted) then
       mayHaveLost = name and isPredecessor(markedID, run)
-      name, run, user, paused, ttl = ARGV[7], thisRun, user or token, '0', 2 * life
+      name, run, user, pause, ttl = ARGV[7], thisRun, user or token, '0', 2 * life
     end
     if not mayHaveLost and knownName and knownName ~= name and isPredecessor(knownID, knownRun) then
       -- Tests flush the database between cases, and its only user knows that this lost no
@@ -137,8 +138,11 @@ local function updateEpoch()
     end
   end
   if ttl < life then ttl = 2 * life end
-  if mayHaveLost and paused == '0' then paused, ttl = '1', ttl + grace end
-  local value = table.concat({name, shortID, run, user == token and user or '*', paused}, ' ')
+  if mayHaveLost and pause == '0' then pause, ttl = ARGV[3], ttl + grace end
+  -- If the server's clock jumps back, the TTL grows. That must not start or prolong a pause.
+  ttl = math.min(ttl, 2 * life + (tonumber(pause) or 0))
+  if pause ~= '0' and ttl <= 2 * life then pause = 'over' end
+  local value = table.concat({name, shortID, run, user == token and user or '*', pause}, ' ')
   -- If an ACL forbids a TTL, fail before creating the key.
   if storedTTL == -2 then redis.call('PEXPIRE', marker, life) end
   if value ~= stored then redis.call('HSET', marker, 'epoch', value) end
