@@ -37,7 +37,7 @@ type primaryState struct {
 	memory   atomic.Pointer[memoryReading]
 
 	// Results of sinceEpoch.
-	tried, checked atomic.Int64 // when the latest acquire and successful check were sent
+	tried, checked atomic.Int64 // of the latest acquire, and the latest successful check
 	noMarkerUntil  atomic.Int64 // see doWithoutMarker
 }
 
