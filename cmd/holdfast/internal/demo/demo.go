@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // demoFlags are the flags of "holdfast demo".
@@ -135,8 +136,8 @@ func setUpAndRun(ctx context.Context, f demoFlags, openOutput func() output) (_ 
 	if err != nil {
 		return summary{}, err
 	}
-	defer clients.close()
 	defer func() { err = errors.Join(err, deleteKeys(rdb, cfg.Prefix)) }()
+	defer clients.close() // first, because an open client may write the epoch marker again
 
 	pool, err := startWorkers(workerNames, cfg)
 	defer pool.stop()
@@ -192,6 +193,10 @@ func deleteKeys(rdb redis.UniversalClient, prefix string) error {
 	}
 	for _, auxiliary := range []func(string) string{keys.Queue, keys.Timeout, keys.WaitingWriters, keys.PermitHolders} {
 		all = append(all, auxiliary(prefix+lockName))
+	}
+	// On a cluster, the prefix's hash tag makes clients use the first name of the series.
+	for _, marker := range []string{script.MarkerName, script.ClusterMarkerName(0)} {
+		all = append(all, prefix+marker+script.EpochSuffix)
 	}
 	return rdb.Del(ctx, all...).Err()
 }
