@@ -23,8 +23,9 @@ func checkCommand(o *options) *cobra.Command {
 		Use: "check", Short: "Check a Redis server's version, configuration and permissions",
 		Long: `Check a Redis server's version, role and eviction policy, and the ACL
 permissions that this user needs for a lock type. Prints one problem per line.
-Warns if the address leads to several servers, or if the sentinels or the
-cluster know a replica that is not replicating.
+Warns if the address leads to several servers, if the sentinels or the cluster
+know a replica that is not replicating, or if the failover grace period is
+inactive or in progress.
 
 With --recovery-delay or --replica-acks, it also verifies what they require, and
 starts the delay that follows first use. Pass the same values and --prefix as
@@ -57,6 +58,9 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 				}
 				if err == nil {
 					fmt.Fprintln(o.stderr, warnings.summary())
+					if warnings.lacksGrace() {
+						failover.grace = 0
+					}
 					printAdvice(ctx, conn, failover, lease)
 				}
 				var findings holdfast.Findings
@@ -73,6 +77,7 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 	o.addCommonFlags(cmd, "fail if the command takes longer than this")
 	addKindFlag(cmd, &kind, checkKinds)
 	failover.register(cmd,
+		"the clients' grace period, which check starts if it is the first to notice a failover; 0 is off",
 		"verify that clients can use this recovery delay, and start it",
 		"verify that `N` replicas of every master acknowledge writes")
 	return cmd
@@ -81,13 +86,14 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 // printAdvice recommends settings for clients that have this lease and these flags.
 func printAdvice(ctx context.Context, conn *redisConn, flags failoverFlags, lease time.Duration) {
 	var replicas topology
-	if flags == (failoverFlags{}) {
+	hasNeither := flags.recoveryDelay == 0 && flags.replicaAcks == 0
+	if hasNeither {
 		replicas = readTopology(ctx, conn.rdb) // first, so that it gets all of --timeout
 	}
 	timeout := readFailureTimeout(ctx, conn)
 	lease = max(lease, timeout.minLease())
-	if flags == (failoverFlags{}) {
-		fmt.Fprint(conn.stderr, "\n", replicas.advice(lease))
+	if hasNeither {
+		fmt.Fprint(conn.stderr, "\n", replicas.advice(lease, flags.grace))
 	}
 	if len(timeout.ms) > 0 {
 		fmt.Fprint(conn.stderr, "\n", timeout.advice(lease, flags.recoveryDelay))

@@ -59,10 +59,10 @@ func TestCheckRecommendsALeaseForSentinel(t *testing.T) {
 		ms, flags, needed, pair string
 		tooShort                bool
 	}{
-		{"5000", "", "25s", "30s --recovery-delay 30s", false},
-		{"6667", "", "31s", "31s --recovery-delay 31s", false},
-		{"30000", "", "1m40s", "1m40s --recovery-delay 1m40s", false},
-		{"86400000", "", "72h0m10s", "72h0m10s --recovery-delay 72h0m10s", false},
+		{"5000", "", "25s", "30s", false},
+		{"6667", "", "31s", "31s", false},
+		{"30000", "", "1m40s", "1m40s", false},
+		{"86400000", "", "72h0m10s", "72h0m10s", false},
 		{"30000", "--recovery-delay 30s", "1m40s", "1m40s --recovery-delay 1m40s", true},
 		{"30000", "--recovery-delay 100s", "1m40s", "1m40s --recovery-delay 1m40s", false},
 		{"30000", "--recovery-delay 5m", "1m40s", "1m40s --recovery-delay 5m0s", false},
@@ -111,12 +111,12 @@ func TestCheckRecommendsALeaseForACluster(t *testing.T) {
 		return strings.Count(master.Do(t.Context(), "CLUSTER", "SLOTS").String(), "127.0.0.1") == 2
 	})
 	status, _, stderr := runLine(t, master.Addr(), "check")
-	want(t, "the default", status, cli.ExitOK, stderr, "cluster-node-timeout is 15000.", "  --lease 55s --recovery-delay 55s\n")
+	want(t, "the default", status, cli.ExitOK, stderr, "cluster-node-timeout is 15000.", "  --lease 55s\n", "  --recovery-delay 55s\n")
 	wantNewToAccept(t, master, stderr)
 
 	mustDo(t, master, "CONFIG SET cluster-node-timeout 5000")
 	status, _, stderr = runLine(t, master.Addr(), "check")
-	want(t, "nodes that disagree", status, cli.ExitOK, stderr, "cluster-node-timeout is 5000 to 15000", "  --lease 55s ")
+	want(t, "nodes that disagree", status, cli.ExitOK, stderr, "cluster-node-timeout is 5000 to 15000", "  --lease 55s\n")
 
 	for _, node := range c.Nodes {
 		mustDo(t, node, "ACL SETUSER locker on >x ~* &* +@all -config")

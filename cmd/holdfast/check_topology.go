@@ -85,8 +85,8 @@ func (t topology) String() string {
 }
 
 // advice recommends settings that preserve mutual exclusion on this topology, for
-// clients with this lease.
-func (t topology) advice(lease time.Duration) string {
+// clients with this lease. grace is their grace period, or 0 if none protects them.
+func (t topology) advice(lease, grace time.Duration) string {
 	const guide = "The delay must cover every client's longest lease; see docs/failover.md.\n"
 	if len(t) == 0 {
 		return "Cannot count replicas without INFO, which --recovery-delay also needs.\n" +
@@ -107,6 +107,10 @@ func (t topology) advice(lease time.Duration) string {
 		caveat = fmt.Sprintf("A split brain remains possible. --replica-acks %d would prevent it, but needs\n"+
 			"at least %s in every shard.\n", acks, cli.Plural(acks, "replica"))
 	}
-	return fmt.Sprintf("Found %v.\nTo preserve mutual exclusion across %s, use:\n  %s\n%s%s",
-		t, events, settings, caveat, guide)
+	purpose := "To preserve mutual exclusion across " + events
+	if grace > 0 {
+		purpose = fmt.Sprintf("A grace period of %v preserves mutual exclusion across most %s.\n"+
+			"For stronger protection, at a cost in availability", shortDuration(grace), events)
+	}
+	return fmt.Sprintf("Found %v.\n%s, use:\n  %s\n%s%s", t, purpose, settings, caveat, guide)
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A topology is the number of replicas of each shard. The advice describes it, and
@@ -29,7 +31,7 @@ func TestCheckAdviceDependsOnTheNumberOfReplicas(t *testing.T) {
 		{topology{1, 0, 1}, []string{delay + "\nA split brain", "at least 1 replica in every shard"}},
 		{topology{1, 3}, []string{delay + "\nA split brain", "at least 2 replicas in every shard"}},
 	} {
-		got := c.replicas.advice(defaultLease)
+		got := c.replicas.advice(defaultLease, script.DefaultGrace)
 		for _, part := range append(c.parts, "docs/failover.md") {
 			if !strings.Contains(got, part) {
 				t.Errorf("%v: got\n%swant %q in it", []int(c.replicas), got, part)

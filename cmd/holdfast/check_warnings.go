@@ -19,9 +19,10 @@ import (
 type checkWarnings struct {
 	*options
 
-	mu         sync.Mutex
-	others     int
-	recovering bool // a server is in its recovery delay
+	mu       sync.Mutex
+	others   int
+	pause    *script.RecoveryError // the recovery delay or grace period of a server, if any
+	inactive bool                  // the grace period does not protect some server
 }
 
 func (w *checkWarnings) Enabled(_ context.Context, level slog.Level) bool {
@@ -36,18 +37,19 @@ func (w *checkWarnings) Handle(_ context.Context, record slog.Record) error {
 		err, _ = a.Value.Any().(error)
 		return err == nil
 	})
-	if err == nil {
+	if err == nil && strings.HasSuffix(record.Message, "wait for the failover grace period") {
+		return nil // Check reports the period too, with the server and the time left
+	} else if err == nil {
 		err = errors.New(record.Message)
 	} else if !strings.HasSuffix(record.Message, engine.AdviceMessage) {
 		err = fmt.Errorf("%s: %w", record.Message, err)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if delay := new(script.RecoveryError); errors.As(err, &delay) {
-		w.recovering = true
-	} else {
+	if !errors.As(err, &w.pause) {
 		w.others++
 	}
+	w.inactive = w.inactive || strings.Contains(err.Error(), "grace period is inactive")
 	w.warn("%s", checkText(err))
 	return nil
 }
@@ -60,12 +62,21 @@ func (w *checkWarnings) add(text string) {
 	w.warn("%s", inspect.Text(text))
 }
 
+// lacksGrace reports whether Check has warned that the grace period is inactive.
+func (w *checkWarnings) lacksGrace() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.inactive
+}
+
 // summary returns the result of a check that did not fail.
 func (w *checkWarnings) summary() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case w.recovering:
+	case w.pause != nil && w.pause.Grace:
+		return "locks will work once the failover grace period has ended"
+	case w.pause != nil:
 		return "locks will work once the recovery delay has ended"
 	case w.others > 0:
 		return "locks work, with " + cli.Plural(w.others, "warning")

@@ -8,22 +8,28 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/locking"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // failoverFlags are the flags of run and check that preserve mutual exclusion across
-// failover and data loss. Zero turns either off.
+// failover and data loss. Zero turns each off.
 type failoverFlags struct {
+	grace         time.Duration
 	recoveryDelay time.Duration
 	replicaAcks   int
 }
 
-func (f *failoverFlags) register(cmd *cobra.Command, delayUsage, acksUsage string) {
+func (f *failoverFlags) register(cmd *cobra.Command, graceUsage, delayUsage, acksUsage string) {
+	durationFlag(cmd.Flags(), &f.grace, "failover-grace", script.DefaultGrace, graceUsage)
 	durationFlag(cmd.Flags(), &f.recoveryDelay, "recovery-delay", 0, delayUsage)
 	cmd.Flags().IntVar(&f.replicaAcks, "replica-acks", 0, acksUsage)
 }
 
 func (f failoverFlags) validate() error {
 	switch {
+	case f.grace != 0 && (f.grace < time.Millisecond || f.grace > locking.MaxDuration):
+		return fmt.Errorf("--failover-grace must be 0 or from 1ms to ten years, got %v", f.grace)
 	case f.recoveryDelay != 0 && f.recoveryDelay < minLease:
 		return fmt.Errorf("--recovery-delay must be 0 or at least %v, got %v", minLease, f.recoveryDelay)
 	case f.replicaAcks < 0 || f.replicaAcks > math.MaxInt32:
@@ -44,6 +50,7 @@ func (f failoverFlags) checkCovers(flag string, d time.Duration) error {
 func (f failoverFlags) clientOptions(lease time.Duration) []holdfast.Option {
 	return []holdfast.Option{
 		holdfast.WithWatchdogTimeout(lease),
+		holdfast.WithFailoverGrace(f.grace),
 		holdfast.WithRecoveryDelay(f.recoveryDelay),
 		holdfast.WithReplicaAcks(f.replicaAcks),
 	}

@@ -47,6 +47,9 @@ func TestInvalidFailoverFlagsAreUsageErrors(t *testing.T) {
 		"run a --recovery-delay 1m --at-least 61s -- true": "--at-least 1m1s exceeds --recovery-delay 1m0s",
 		"run a --replica-acks -1 -- true":                  "--replica-acks must be from 0 to",
 		"run a --replica-acks all -- true":                 `--replica-acks must be a whole number, got "all"`,
+		"run a --failover-grace off -- true":               "--failover-grace must be a non-negative duration",
+		"run a --failover-grace 1us -- true":               "--failover-grace must be 0 or from 1ms to ten years, got 1µs",
+		"check --failover-grace 4000d":                     "--failover-grace must be 0 or from 1ms to ten years",
 		"check --recovery-delay 30ms":                      "--recovery-delay must be 0 or at least 100ms, got 30ms",
 		"check --replica-acks -1":                          "--replica-acks must be from 0 to",
 	} {
@@ -145,7 +148,8 @@ func TestCheckRecommendsSettingsWithoutFailing(t *testing.T) {
 	for url, parts := range map[string][]string{
 		s.Addr(): {"no problems found", "a master with no replicas"},
 		"redis://locker:x@" + s.Addr(): {
-			"holdfast: warning: " + s.Addr() + ": cannot verify", "\nlocks work, with 1 warning\n", "Cannot count replicas",
+			"holdfast: warning: " + s.Addr() + ": cannot verify", "grace period is inactive",
+			"\nlocks work, with 2 warnings\n", "Cannot count replicas",
 		},
 	} {
 		status, out, stderr := runLine(t, url, "check")

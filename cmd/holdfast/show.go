@@ -28,8 +28,8 @@ A holder's value (see "holdfast run --value") is printed as escaped text.
 If a lock appears to be in a deadlock or stuck behind one, show takes about 2
 seconds to confirm the cycle, and prints it.
 
-If the server's recovery delay keeps a free lock from being granted, show prints
-the time left.
+If the server's failover grace period or recovery delay keeps a free lock from
+being granted, show prints the time left.
 
 Exits with 3 if one of the locks is free.
 
@@ -50,7 +50,7 @@ Exits with 3 if one of the locks is free.
 				if err := conn.awaitDeadlocks(ctx, statuses); err != nil {
 					return err
 				}
-				lockstatus.AddRecoveryDelays(ctx, conn.reader, statuses)
+				lockstatus.AddPauses(ctx, conn.reader, statuses)
 				if o.format == jsonFormat {
 					err = o.printJSON(lockstatus.WithJSONNames(statuses))
 				} else {

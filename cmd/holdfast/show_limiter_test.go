@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // seedLimiter writes a limiter of 100 permits per hour as Redisson does, with one grant of
@@ -91,6 +92,7 @@ func TestNoCommandMistakesOrChangesARateLimiter(t *testing.T) {
 		for _, key := range rdb.Keys(ctx, "*").Val() {
 			all[key] = fmt.Sprint(rdb.Dump(ctx, key).Val(), rdb.PTTL(ctx, key).Val())
 		}
+		delete(all, script.MarkerName+script.EpochSuffix) // which any attempt to lock writes
 		return all
 	}
 	before := dump()

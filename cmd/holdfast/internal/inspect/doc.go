@@ -9,7 +9,7 @@
 //   - [Reader.Subscribers] counts the clients that wait for a release.
 //   - [Reader.Clients] reads the client info that holders and waiters publish.
 //   - [Reader.Deadlocks] and [DeadlockWatcher] find cycles in that client info.
-//   - [Reader.Recoveries] reads the recovery delays that clients have recorded.
+//   - [Reader.Recoveries] reads the recovery delays and grace periods that clients have recorded.
 //   - [Text] makes a name or an owner safe to print in a terminal.
 //
 // # Limits

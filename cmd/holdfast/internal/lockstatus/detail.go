@@ -26,7 +26,7 @@ func (s Status) Detail() string {
 		state = "not a lock: the key holds something else"
 	case s.Kind.Counter():
 		state = s.counterTitle()
-	case s.reservedFor() != nil && s.RecoveryDelay == nil:
+	case s.reservedFor() != nil && s.pauseName() == "":
 		state = "free, but " + reservedText
 	case len(s.Holders) == 0 && LooksComposite(s.Name):
 		state = "no such key"
@@ -35,8 +35,8 @@ func (s Status) Detail() string {
 	case s.readers() > 1:
 		state += " by " + cli.Plural(s.readers(), "reader")
 	}
-	if s.RecoveryDelay != nil {
-		state += ", but " + recoveringText
+	if name := s.pauseName(); name != "" {
+		state += ", but not granted during the server's " + name
 	}
 	if s.Deadlocked {
 		state += ", in a deadlock"
@@ -45,9 +45,7 @@ func (s Status) Detail() string {
 	}
 	fmt.Fprintf(&b, "%s  %s\n", inspect.Name(s.Name), state)
 	t := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
-	if s.RecoveryDelay != nil {
-		s.RecoveryDelay.writeDetail(t)
-	}
+	s.writePauses(t)
 	s.writeCounter(t)
 	for _, h := range s.Holders {
 		h.writeDetail(t, s.Kind)

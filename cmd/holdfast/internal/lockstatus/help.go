@@ -24,6 +24,7 @@ const StatusHelp = `--json prints an array. Times are in milliseconds, and null 
   deadlocks       in show: the cycles that block it; see "deadlocks --help"
   recovery_delay  in show, during a recovery delay: left_ms, which is null if
                   too few replicas are online
+  failover_grace  in show, during a failover grace period: left_ms
 A client has id, redisson for Java, and name, host, pid, program and version if
 it has published them.`
 

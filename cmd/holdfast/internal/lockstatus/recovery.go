@@ -8,13 +8,14 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 )
 
-// A recoveryDelay is why a server grants no new locks to clients with that option.
-type recoveryDelay struct {
-	LeftMS *int64 `json:"left_ms"` // nil if it cannot start, because replicas are missing
+// A pause is a recovery delay or a grace period, during which a server grants no new locks.
+type pause struct {
+	LeftMS *int64 `json:"left_ms"` // nil if a delay cannot start, because replicas are missing
 }
 
-// AddRecoveryDelays sets RecoveryDelay where it explains why something free is not granted.
-func AddRecoveryDelays(ctx context.Context, reader *inspect.Reader, statuses []Status) {
+// AddPauses sets RecoveryDelay and FailoverGrace where they explain why something free is
+// not granted.
+func AddPauses(ctx context.Context, reader *inspect.Reader, statuses []Status) {
 	var free []*Status
 	var names []string
 	for i := range statuses {
@@ -23,11 +24,14 @@ func AddRecoveryDelays(ctx context.Context, reader *inspect.Reader, statuses []S
 		}
 	}
 	for i, recovery := range reader.Recoveries(ctx, names...) {
+		if recovery.Grace > 0 && free[i].Kind != inspect.RateLimiter { // which ignores the period
+			free[i].FailoverGrace = &pause{milliseconds(recovery.Grace)}
+		}
 		switch {
 		case recovery.Blocked:
-			free[i].RecoveryDelay = &recoveryDelay{}
+			free[i].RecoveryDelay = &pause{}
 		case recovery.Left > 0:
-			free[i].RecoveryDelay = &recoveryDelay{milliseconds(recovery.Left)}
+			free[i].RecoveryDelay = &pause{milliseconds(recovery.Left)}
 		}
 	}
 }
@@ -47,13 +51,29 @@ func (s Status) couldBeGranted() bool {
 	return false
 }
 
-const recoveringText = "not granted during the server's recovery delay"
+// pauseName names the pause that keeps s from being granted, or returns "". The grace
+// period takes precedence, because clients observe it by default.
+func (s Status) pauseName() string {
+	switch {
+	case s.FailoverGrace != nil:
+		return "failover grace period"
+	case s.RecoveryDelay != nil:
+		return "recovery delay"
+	}
+	return ""
+}
 
-// writeDetail writes the lines for the delay to a tabwriter.
-func (d recoveryDelay) writeDetail(t io.Writer) {
-	if d.LeftMS == nil {
+// writePauses writes the lines for the grace period and the delay to a tabwriter.
+func (s Status) writePauses(t io.Writer) {
+	if s.FailoverGrace != nil {
+		fmt.Fprintf(t, "  grace\tends in %s; it follows a restart, failover or flush\n", FormatDuration(s.FailoverGrace.LeftMS))
+	}
+	switch d := s.RecoveryDelay; {
+	case d == nil:
+		return
+	case d.LeftMS == nil:
 		fmt.Fprint(t, "  delay\tcannot start, because too few replicas are online\n")
-	} else {
+	default:
 		fmt.Fprintf(t, "  delay\tends in %s\n", FormatDuration(d.LeftMS))
 	}
 	fmt.Fprint(t, "\tonly clients with WithRecoveryDelay or --recovery-delay wait for it\n")

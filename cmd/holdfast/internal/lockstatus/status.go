@@ -22,7 +22,9 @@ type Status struct {
 	Limiter *Limiter `json:"limiter,omitempty"`
 	PartOf  string   `json:"-"` // the rate limiter to which this key belongs, if any
 
-	RecoveryDelay *recoveryDelay `json:"recovery_delay,omitempty"` // only in show
+	// Only show looks for pauses.
+	RecoveryDelay *pause `json:"recovery_delay,omitempty"`
+	FailoverGrace *pause `json:"failover_grace,omitempty"`
 
 	// Only show and top look for deadlocks.
 	Deadlocked bool       `json:"deadlocked,omitempty"` // it is part of a cycle
