@@ -302,6 +302,23 @@ func checkRecoveryMarker(z *restored) {
 	z.wantTry(delayed, nil)
 }
 
+// The stored epoch continues without a pause. The stored grace period of an hour continues
+// too, and does not start again.
+func checkEpochMarkers(z *restored) {
+	z.wantWait(z.Client.RLock("free"), 0, time.Second)
+	name, _, _ := strings.Cut(z.elements(epochMarker)[1], " ")
+	if got := z.RDB.HGet(z.Ctx(), epochMarker, "epoch").Val(); !strings.HasPrefix(got, name+" ") {
+		z.Errorf("the epoch: got %q, want it to keep the name %q", got, name)
+	}
+
+	time.Sleep(59 * time.Minute)
+	graced := z.DirectClient(withGracedPrefix).RLock("free")
+	_, err := graced.TryLock(z.Ctx(), time.Second, 0)
+	z.WantError("TryLock during the grace period", err, holdfast.ErrUnavailable)
+	time.Sleep(time.Minute)
+	z.wantWait(graced, 0, time.Second)
+}
+
 // A granted lock is held for its lease of 1.4 s. Entries that accept a grant and the key
 // that pauses grants do not block later callers.
 func checkDirectHandoff(z *restored) {

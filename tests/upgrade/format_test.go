@@ -17,7 +17,7 @@ import (
 )
 
 // currentFormat is the stored format that this version writes.
-const currentFormat = 7
+const currentFormat = 8
 
 var recordAs = flag.String("record", "", "record the current format's snapshot, and name this `commit` in it")
 
@@ -44,6 +44,7 @@ var storedObjects = []struct {
 	{name: "direct handoff", since: 5, until: 7, check: checkDirectHandoff},
 	{name: "values", since: 6, write: writeValues, check: checkValues},
 	{name: "rate limiters", since: 7, write: writeRateLimiters, check: checkRateLimiters},
+	{name: "epoch markers", since: 8, write: writeEpochMarkers, check: checkEpochMarkers},
 }
 
 // This version continues from the keys of every stored format. It also continues from its

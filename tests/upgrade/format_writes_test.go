@@ -15,6 +15,7 @@ import (
 const (
 	storedLease = 10 * time.Minute // of most stored holds
 	storedValue = "10.0.0.7:8080"
+	epochMarker = "holdfast_recovery:epoch"
 )
 
 var withStoredLease = holdfast.WithLease(storedLease)
@@ -169,6 +170,20 @@ func writeIdleExpiry(r *recorder) {
 
 func writeRecoveryMarker(r *recorder) {
 	_, _ = r.newClient(holdfast.WithRecoveryDelay(time.Hour)).RLock("delayed").TryLock(r.Context(), 0, 0) // refused
+}
+
+// withGracedPrefix gives a client its own epoch marker, so that its grace period does not
+// affect the other stored objects.
+var withGracedPrefix = holdfast.WithNameMapper(func(name string) string { return "graced:" + name })
+
+// writeEpochMarkers writes one marker without a grace period, and one with a period of an
+// hour. To a holder, a deleted marker looks like a flush.
+func writeEpochMarkers(r *recorder) {
+	r.hold(r.client.RLock("marked"), 1)
+	graced := r.newClient(withGracedPrefix, holdfast.WithFailoverGrace(time.Hour))
+	r.hold(graced.RLock("survivor"), 1)
+	r.must(r.rdb.Del(r.Context(), "graced:"+epochMarker).Err())
+	_, _ = graced.RLock("refused").TryLock(r.Context(), time.Millisecond, 0)
 }
 
 func writeValues(r *recorder) {

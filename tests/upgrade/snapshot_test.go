@@ -72,19 +72,21 @@ func replicationID(ctx context.Context, rdb *redis.Client) (string, error) {
 }
 
 // restore writes the keys to an empty server whose clock shows s.at. They are unchanged,
-// except that the recovery marker gets this server's replication ID. Otherwise clients
-// would rightly conclude that there was a failover.
+// except that the markers get this server's replication ID. Otherwise clients would
+// rightly conclude that there was a failover.
 func (s snapshot) restore(ctx context.Context, rdb *redis.Client) error {
 	id, err := replicationID(ctx, rdb)
 	if err != nil {
 		return err
 	}
+	const short = 12 // an epoch marker has only the start of the ID
+	ids := strings.NewReplacer(s.notes["replid"], id, s.notes["replid"][:short], id[:short])
 	writes := map[string]string{"string": "SET", "hash": "HSET", "set": "SADD", "list": "RPUSH", "zset": "ZADD"}
 	pipe := rdb.TxPipeline()
 	for _, key := range s.keys {
 		var args []string
 		for _, element := range key.elements {
-			args = append(args, strings.ReplaceAll(element, s.notes["replid"], id))
+			args = append(args, ids.Replace(element))
 		}
 		if key.kind == "zset" {
 			slices.Reverse(args) // ZADD expects each score before its member

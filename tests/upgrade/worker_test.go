@@ -23,8 +23,8 @@ type worker struct {
 	lines []string
 }
 
-func start(t *testing.T, program, addr string) *worker {
-	w := &worker{t: t, process: exec.Command(program, addr)}
+func start(t *testing.T, program string, args ...string) *worker {
+	w := &worker{t: t, process: exec.Command(program, args...)}
 	in, err := w.process.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
