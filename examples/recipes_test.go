@@ -218,8 +218,8 @@ func testShutdown(r *recipe) {
 	if len(waiter.logged("page")) > 0 || len(waiter.logged("context canceled")) != 1 {
 		r.Errorf("got\n%s\nwant a waiter that was canceled", waiter)
 	}
-	if n, err := r.redis.Do(r.Context(), "DBSIZE").Int(); n != 0 || err != nil {
-		r.Errorf("got %d keys (%v) at the end, want none", n, err)
+	if keys := r.redis.LockKeys(r, "*"); len(keys) > 0 {
+		r.Errorf("got keys %q at the end, want none", keys)
 	}
 }
 

@@ -59,14 +59,14 @@ func Await[T any](t testing.TB, d time.Duration, what string, c <-chan T) (value
 // cleanupLimit allows a background release to be retried after a lost reply.
 const cleanupTimeout = 5 * time.Second
 
-// AwaitCleanup waits until rdb has no key that matches the glob pattern. Rollbacks,
+// AwaitCleanup waits until rdb has no [LockKeys] that match the glob pattern. Rollbacks,
 // queue removals and the releases of a quorum's last members continue after the call
 // that caused them returns, so a test must wait for them before it inspects Redis or
 // makes a single attempt to acquire.
 func AwaitCleanup(t testing.TB, rdb redis.UniversalClient, pattern string) {
 	t.Helper()
 	check := func(ctx context.Context, node redis.Cmdable) error {
-		left, err := node.Keys(ctx, pattern).Result()
+		left, err := LockKeys(ctx, node, pattern)
 		if len(left) > 0 {
 			return fmt.Errorf("got keys %q, want none", left)
 		}

@@ -160,10 +160,7 @@ func TestCallsCanceledWhileRedisIsUnresponsiveLeaveNoKeys(t *testing.T) {
 		}
 		callers.Wait()
 		z.Proxy.BlackHole(false)
-		redistest.Eventually(z, 3*time.Second, "no key is left", func() bool {
-			n, err := z.Server.Do(z.Ctx(), "DBSIZE").Int()
-			return err == nil && n == 0
-		})
+		redistest.Eventually(z, 3*time.Second, "no key is left", func() bool { return len(z.Server.LockKeys(z, "*")) == 0 })
 	})
 }
 

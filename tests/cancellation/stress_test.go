@@ -86,8 +86,7 @@ func TestThousandsOfConcurrentCancellationsKeepExclusionAndLeakNothing(t *testin
 	}
 	z.Logf("%d canceled, %d acquired", canceled.Load(), acquired.Load())
 	redistest.Eventually(z, 5*time.Second, "no key or subscription is left", func() bool {
-		keys, err := z.Server.Do(z.Ctx(), "KEYS", "*").StringSlice()
-		channels, err2 := z.Server.Do(z.Ctx(), "PUBSUB", "CHANNELS").Slice()
-		return err == nil && err2 == nil && len(keys) == 0 && len(channels) == 0
+		channels, err := z.Server.Do(z.Ctx(), "PUBSUB", "CHANNELS").Slice()
+		return err == nil && len(z.Server.LockKeys(z, "*")) == 0 && len(channels) == 0
 	})
 }

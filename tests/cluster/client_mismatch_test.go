@@ -163,7 +163,7 @@ func TestMovedIsRetriedBehindAProxy(t *testing.T) {
 		rdb := z.Dial(z.Server.Addr())
 		proxy := &proxyHook{target: z.Server.Addr(), limit: 3}
 		rdb.AddHook(redistest.Hook{Command: proxy.intercept})
-		h := z.MustLock(z.NewClient(rdb).RLock("orders"))
+		h := z.MustLock(z.NewClient(rdb, holdfast.WithoutBatching()).RLock("orders"))
 		if proxy.injected != proxy.limit {
 			t.Errorf("MOVED replies: got %d, want %d", proxy.injected, proxy.limit)
 		}

@@ -130,13 +130,13 @@ func TestForceUnlockOfAWriteLockKeepsAReaderDuringAMigration(t *testing.T) {
 // interruptionWatcher returns a hook that closes seen when a migration interrupts a script.
 func interruptionWatcher(seen chan<- struct{}) redis.Hook {
 	var once sync.Once
-	return redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
-		err := next(ctx, cmd)
-		if text := cmd.String(); strings.Contains(text, "non local key") || strings.Contains(text, "rehashing of the slot") {
+	return redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+		err := send()
+		if text := cmds[0].String(); strings.Contains(text, "non local key") || strings.Contains(text, "rehashing of the slot") {
 			once.Do(func() { close(seen) })
 		}
 		return err
-	}}
+	})
 }
 
 // These scripts start on a node that has all their declared keys, and then access a key

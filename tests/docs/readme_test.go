@@ -24,8 +24,8 @@ func TestTheReadmeProgramRuns(t *testing.T) {
 	if want := "processing order 42\n"; err != nil || out != want {
 		t.Errorf("got %q, %v, want %q", out, err, want)
 	}
-	if n, err := server.Do(t.Context(), "DBSIZE").Int(); n != 0 || err != nil {
-		t.Errorf("keys after the program: got %d (%v), want none", n, err)
+	if keys := server.LockKeys(t, "*"); len(keys) > 0 {
+		t.Errorf("keys after the program: got %q, want none", keys)
 	}
 }
 

@@ -45,7 +45,7 @@ func TestAnyBytesAreAValidNameUnlessTheySplitAClusterSlot(t *testing.T) {
 		wantInvalidName(z, c, "")
 		wantInvalidName(z, c, strings.Repeat("n", 4097))
 	}
-	if n := z.Server.Do(z.Ctx(), "DBSIZE").Val(); n != int64(0) {
+	if n := len(z.Server.LockKeys(z, "*")); n != 0 {
 		z.Errorf("got %v remaining keys, want 0", n)
 	}
 

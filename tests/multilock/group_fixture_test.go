@@ -72,7 +72,7 @@ func (f *groupFixture) awaitCleanup() {
 		}
 		redistest.Eventually(f, fixture.Timeout, "no key or subscription is left", func() bool {
 			channels, err := s.Do(f.Ctx(), "PUBSUB", "CHANNELS").StringSlice()
-			return err == nil && len(channels) == 0 && s.Do(f.Ctx(), "DBSIZE").Val() == int64(0)
+			return err == nil && len(channels) == 0 && len(s.LockKeys(f, "*")) == 0
 		})
 	}
 }

@@ -66,7 +66,7 @@ func TestABusyMemberLeavesNoKeysOnASingleServer(t *testing.T) {
 		busy := groups.MustLock(t, other.FairLock("c"))
 		_, err := c.MultiLock(c.RLock("a"), c.FairLock("b"), c.FairLock("c"), c.RLock("d")).TryLock(groups.TestContext(t), 0, 0)
 		groups.WantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
-		if n := server.Do(groups.TestContext(t), "DBSIZE").Val(); n != int64(1) {
+		if n := len(server.LockKeys(t, "*")); n != 1 {
 			t.Errorf("got %v keys, want only the busy member's", n)
 		}
 		groups.MustUnlock(t, busy)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // A host freezes with the master of one shard and the replica of the other. go-redis asks the
@@ -19,6 +20,7 @@ func TestEveryClientFindsThePromotedReplicaOfAFrozenMaster(t *testing.T) {
 	for name, pass := range clusterClients {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			c := newStaticCluster(t)
+			c.Defaults = []holdfast.Option{fixture.WithoutGrace} // which would hide a late client
 			shards := c.shards.Load()
 			master, replica := shards[0][0], shards[0][1]
 			var clients []*holdfast.Client
@@ -125,7 +127,7 @@ func TestAClientWithoutAReadTimeoutLeavesAFrozenMaster(t *testing.T) {
 		c.WantError("freezing", shards[0][0].Pause(), nil)
 		defer shards[0][0].Resume()
 		c.shards.Store(&[2][]*redistest.Server{shards[0][1:], shards[1]})
-		c.MustUnlock(c.MustLock(lock, holdfast.WithWait(5*time.Second)))
+		c.MustUnlock(c.MustLock(lock, holdfast.WithWait(5*time.Second+fixture.Grace)))
 	})
 }
 
@@ -138,7 +140,7 @@ func TestCallsQueuedForAFrozenMasterGoToItsReplica(t *testing.T) {
 			c := newStaticCluster(t)
 			c.readTimeout = -1
 			rdb, shards := c.dial(), c.shards.Load()
-			client, master, replica := c.NewClient(rdb), shards[0][0], shards[0][1]
+			client, master, replica := c.NewClient(rdb, fixture.WithoutGrace), shards[0][0], shards[0][1]
 			held := c.MustLock(client.RLock("{b}:held"))
 			c.ExecOn(replica, "RESTORE", held.Name(), 30_000, master.Do(c.Ctx(), "DUMP", held.Name()).Val())
 			time.Sleep(8 * time.Second) // before the first renewal

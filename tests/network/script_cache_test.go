@@ -65,7 +65,7 @@ func TestAnAcquireIsSentOnceWithEvalAfterNoScript(t *testing.T) {
 		z.WantCount(h, "1")
 		evals := 0
 		for _, line := range monitor() {
-			if strings.HasPrefix(line, `"eval" `) {
+			if strings.HasPrefix(line, `"eval" `) && strings.HasSuffix(line, `"rlock.acquire"`) {
 				evals++
 			}
 		}

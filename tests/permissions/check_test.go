@@ -241,14 +241,14 @@ func TestACanceledCheckDeletesItsFairLockQueue(t *testing.T) {
 		if ctx.Err() == nil {
 			t.Fatal("Check did not try the fair lock's commands")
 		}
-		redistest.Eventually(t, 5*time.Second, "all keys are deleted", func() bool { return z.Server.Do(z.Ctx(), "DBSIZE").Val() == int64(0) })
+		z.Server.AwaitCleanup(t, "*")
 	})
 }
 
-// wantNoKeys fails the test unless server is empty.
+// wantNoKeys fails the test if server has any key but its epoch marker.
 func wantNoKeys(z *fixture.Env, when string, server *redistest.Server) {
 	z.Helper()
-	if n := server.Do(z.Ctx(), "DBSIZE").Val(); n != int64(0) {
-		z.Errorf("%s: got %v keys, want none: %v", when, n, server.Do(z.Ctx(), "KEYS", "*").Val())
+	if keys := server.LockKeys(z, "*"); len(keys) > 0 {
+		z.Errorf("%s: got keys %q, want none", when, keys)
 	}
 }

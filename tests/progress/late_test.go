@@ -272,7 +272,7 @@ func TestLateCallersThatArrivedTogetherAllAcquire(t *testing.T) {
 // Each caller becomes the head with most of its wait ahead, and gives up behind a long hold.
 func TestHeadsThatKeepChangingBehindALongHoldCostNoRequests(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		z.MustLock(z.Other, holdfast.WithLease(time.Hour))
+		z.MustLock(z.DirectClient(fixture.WithoutGrace).RLock("orders"), holdfast.WithLease(time.Hour))
 		time.Sleep(time.Minute) // the hold is no longer probed
 		before := z.RequestCount()
 		for range 100 {

@@ -56,12 +56,12 @@ func TestConfirmationOptionsAreValidated(t *testing.T) {
 	}
 }
 
-// With both options set to zero, Lock, Extend and Unlock send one script each and no
+// With all three options set to zero, Lock, Extend and Unlock send one script each and no
 // WAIT, and Check creates no recovery marker.
 func TestDisabledConfirmationOptionsSendNoExtraCommands(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t, holdfast.WithRecoveryDelay(0), holdfast.WithReplicaAcks(0))
+		z := fixture.New(t, holdfast.WithRecoveryDelay(0), holdfast.WithReplicaAcks(0), fixture.WithoutGrace)
 		before := z.Proxy.Seen()
 		h := z.MustLock(z.Lock)
 		z.WantError("Extend", h.Extend(z.Ctx(), time.Minute), nil)
@@ -71,7 +71,7 @@ func TestDisabledConfirmationOptionsSendNoExtraCommands(t *testing.T) {
 			t.Errorf("got %v, want %v", got, before)
 		}
 		z.WantError("Check", z.Client.Check(z.Ctx()), nil)
-		if z.Exists(fixture.MarkerKey) {
+		if z.Exists(fixture.MarkerKey) || z.Exists(fixture.EpochKey) {
 			t.Error("got a marker, want none")
 		}
 	})

@@ -88,7 +88,8 @@ func TestWatchingForAFailoverSendsNothing(t *testing.T) {
 // That must not cause an error, which Redis would count even if the script ignores it.
 func TestProbesCauseNoErrorReplies(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		if _, err := z.Client.Semaphore("workers", holdfast.WithInitialPermits(3)).Acquire(z.Ctx(), 1); err != nil {
+		client := z.DirectClient(fixture.WithoutGrace) // otherwise the probe has its own key
+		if _, err := client.Semaphore("workers", holdfast.WithInitialPermits(3)).Acquire(z.Ctx(), 1); err != nil {
 			z.Fatal(err)
 		}
 		commands := z.Server.Monitor(z.T)

@@ -30,8 +30,15 @@ type switchover struct {
 	info string // an ACL rule
 }
 
-func newSwitchover(t *testing.T) *switchover {
-	return &switchover{Env: fixture.New(t), successor: redistest.Start(t), pool: pools["default pool"], info: "+info"}
+// newSwitchover returns a switchover without a grace period, which would hide a fault in the
+// protection that remains where it is inactive, or ignored as by Redisson.
+func newSwitchover(t *testing.T) *switchover { return newSwitchoverWith(t, fixture.WithoutGrace) }
+
+// newSwitchoverWith returns a switchover whose clients all have the given options.
+func newSwitchoverWith(t *testing.T, opts ...holdfast.Option) *switchover {
+	s := &switchover{Env: fixture.New(t, opts...), successor: redistest.Start(t), pool: pools["default pool"], info: "+info"}
+	s.Defaults = opts
+	return s
 }
 
 // copyScript dumps all keys atomically, as name, TTL and value.

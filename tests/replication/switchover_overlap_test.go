@@ -181,18 +181,23 @@ func TestSwitchoverANewMasterRestartsTheDelay(t *testing.T) {
 	})
 }
 
-// The probes cost two requests a second for a minute, however many locks the client holds.
+// The probes cost two requests a second, however many locks the client holds. Without a grace
+// period, they end after a minute.
 func TestProbesDoNotGrowWithTheNumberOfHolds(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		for i := range 100 {
-			z.MustLock(z.Client.RLock(fmt.Sprint("order:", i)), holdfast.WithLease(time.Hour))
-		}
-		for _, want := range []int{120, 0} {
-			commands := z.Server.Monitor(z.T)
-			time.Sleep(time.Minute + time.Millisecond)
-			if got := countScripts(commands(), "server.identify"); got < want-1 || got > want {
-				z.Errorf("got %d probes in a minute, want %d", got, want)
+	t.Parallel()
+	for grace, perMinute := range map[time.Duration][]int{0: {120, 0}, fixture.Grace: {120, 120, 120}} {
+		redistest.RunVirtual(t, grace.String(), func(t *testing.T) {
+			z := fixture.New(t, holdfast.WithFailoverGrace(grace))
+			for i := range 100 {
+				z.MustLock(z.Client.RLock(fmt.Sprint("order:", i)), holdfast.WithLease(time.Hour))
 			}
-		}
-	})
+			for _, want := range perMinute {
+				commands := z.Server.Monitor(z.T)
+				time.Sleep(time.Minute + time.Millisecond)
+				if got := countScripts(commands(), "server.identify"); got < want-1 || got > want {
+					z.Errorf("got %d probes in a minute, want %d", got, want)
+				}
+			}
+		})
+	}
 }

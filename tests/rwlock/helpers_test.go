@@ -43,15 +43,14 @@ func awaitWaitingWriter(z *fixture.ReadWrite) {
 // unanswered command is rolled back in the background.
 func awaitNoKeys(z *fixture.ReadWrite, d time.Duration) {
 	z.Helper()
-	var left any
+	var left []string
 	defer func() {
 		if z.Failed() {
 			z.Logf("remaining keys: %v", left)
 		}
 	}()
 	redistest.Eventually(z, d, "no key is left", func() bool {
-		left = z.Server.Do(z.Ctx(), "KEYS", "*").Val()
-		keys, ok := left.([]any)
-		return ok && len(keys) == 0
+		left = z.Server.LockKeys(z, "*")
+		return len(left) == 0
 	})
 }

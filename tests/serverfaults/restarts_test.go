@@ -58,7 +58,7 @@ func TestAHoldSurvivesARestartWithAnAppendOnlyFile(t *testing.T) {
 		if err := server.Restart(); err != nil {
 			z.Fatal(err)
 		}
-		_, err := z.Other.TryLock(z.Ctx(), 2500*time.Millisecond, 0) // longer than the lease, so the hold must be renewed
+		_, err := z.Other.TryLock(z.Ctx(), fixture.Grace+time.Second, 0) // longer than the lease, so the hold must be renewed
 		z.WantError("another client's TryLock", err, holdfast.ErrNotAcquired)
 		z.WantError("the hold", h.Err(), nil)
 		z.MustUnlock(h)
@@ -73,6 +73,7 @@ func TestContendedLocksSurviveCrashesWithAnAppendOnlyFile(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
 		z := fixture.NewOn(t, server)
+		z.Defaults = []holdfast.Option{holdfast.WithFailoverGrace(time.Second)} // four must fit into a call's deadline
 		sections, stop := z.StartContention(4, fixture.OpenPlain)
 		defer stop()
 		for range 4 {
@@ -97,7 +98,7 @@ func TestALockRestoredFromASnapshotExpiresWithinItsLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease = 1500 * time.Millisecond
-		z := fixture.New(t, holdfast.WithWatchdogTimeout(lease))
+		z := fixture.New(t, holdfast.WithWatchdogTimeout(lease), fixture.WithoutGrace)
 		h := z.MustLock(z.Lock)
 		z.Exec("SAVE")
 		saved := time.Now()

@@ -168,9 +168,10 @@ func scriptsOnQueues(z *fixture.Env, d time.Duration) int {
 
 // refusalsDuring also counts the attempts of standbys that have no entry in a queue.
 func refusalsDuring(z *fixture.Env, d time.Duration) int {
-	before := z.CommandCount("hdel")
+	refusals := func() int { return z.CommandCount("hdel") - z.CommandCount("eval") } // a witness has one too
+	before := refusals()
 	time.Sleep(d)
-	return z.CommandCount("hdel") - before
+	return refusals() - before
 }
 
 func TestStandbysThatCannotSubscribeAddBoundedLoad(t *testing.T) {

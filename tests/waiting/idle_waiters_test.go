@@ -237,7 +237,7 @@ func TestARestingWaiterRecreatesADeletedSemaphore(t *testing.T) {
 		start := time.Now()
 		z.Exec("FLUSHALL")
 		z.AcquiresWithin(5100*time.Millisecond, start, w)
-	})
+	}, fixture.WithoutGrace)
 }
 
 // Readers that bypass the queue see only the waiting writer's mark. A polling writer

@@ -56,8 +56,8 @@ func TestAPlainLockUsesRedissonsKeyFieldsAndMessage(t *testing.T) {
 			if err := outer.Unlock(ctx); err != nil {
 				t.Fatal(err)
 			}
-			if keys := rdb.Keys(ctx, "*").Val(); len(keys) != 0 {
-				t.Errorf("keys after the last Unlock: got %q, want none", keys)
+			if keys, err := redistest.LockKeys(ctx, rdb, "*"); len(keys) != 0 || err != nil {
+				t.Errorf("keys after the last Unlock: got %q (%v), want none", keys, err)
 			}
 			message, err := messages.ReceiveMessage(ctx)
 			if err != nil {
