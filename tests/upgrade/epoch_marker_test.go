@@ -42,7 +42,7 @@ func runFailoverOptionScenarios(t *testing.T, oldProgram, newProgram string) {
 				a.do("4 try plain "+t.Name(), "not acquired")
 				b.do("3 unlock", "unlocked")
 				a.do("5 try plain "+t.Name(), "held")
-				if epoch, _ := server.Do(t.Context(), "HGET", epochMarker, "epoch").Text(); strings.HasSuffix(epoch, " 1") {
+				if epoch, _ := server.Do(t.Context(), "HGET", epochMarker, "epoch").Text(); epoch != "" && !strings.HasSuffix(epoch, " 0") {
 					t.Errorf("got the epoch %q, want one without a grace period", epoch)
 				}
 			})
