@@ -44,14 +44,13 @@ func newMarkerSearch(t *Topology, c *Confirmation) markerSearch {
 }
 
 // mapUnexpected maps the name of a marker that the application has not asked for. It leaves
-// the name unchanged if the mapper panics, or does not keep it recognizable. A mapper that
-// hashes all names to a few keys would otherwise put the marker into a lock.
-func mapUnexpected(mapper func(string) string, name string) (key string) {
-	_ = Recovered(func() error { key = mapper(name); return nil })
-	if !strings.Contains(strings.ToLower(key), "recovery") {
-		return name
+// the name unchanged if the mapper does not keep it recognizable. A mapper that hashes all
+// names to a few keys would otherwise put the marker into a lock.
+func mapUnexpected(mapper func(string) string, name string) string {
+	if key := mapper(name); strings.Contains(strings.ToLower(key), "recovery") {
+		return key
 	}
-	return key
+	return name
 }
 
 // A markerChoice is the progress of the search on one cluster node.

@@ -172,6 +172,12 @@ func findsTheServerUnavailable(t *trial) bool {
 	return errors.Is(err, holdfast.ErrUnavailable)
 }
 
+func acquiresAfterAFlush(t *trial) bool {
+	t.hold(t.user)
+	t.Exec("FLUSHALL")
+	return !findsTheServerUnavailable(t)
+}
+
 func setsItsPermits(t *trial) bool {
 	t.noPermits = true
 	return t.wait(t.Ctx(), instant) == nil

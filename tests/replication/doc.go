@@ -1,4 +1,4 @@
-// Package replication tests that WithReplicaAcks and WithRecoveryDelay keep their
-// guarantees, and that clients follow a new master. Package failover tests the same under
-// load, with real partitions.
+// Package replication tests that the grace period, WithReplicaAcks and WithRecoveryDelay keep
+// their guarantees, and that clients follow a new master. Package failover tests the same
+// under load, with real partitions.
 package replication

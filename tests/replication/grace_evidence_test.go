@@ -1,0 +1,231 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// These events lose no lock, and must pause neither the clients in use nor a new one.
+func TestHarmlessEventsStartNoGracePeriod(t *testing.T) {
+	t.Parallel()
+	for name, event := range map[string]func(z *fixture.Env){
+		"the marker expires": func(z *fixture.Env) {
+			time.Sleep(2*time.Minute + time.Second)
+			if z.Exists(fixture.EpochKey) {
+				z.Error("got a marker after two minutes, want none")
+			}
+		},
+		"connections and scripts are lost": func(z *fixture.Env) {
+			z.Exec("CLIENT", "KILL", "TYPE", "normal")
+			z.Exec("SCRIPT", "FLUSH")
+		},
+		"the replication ID changes, as with a first replica": func(z *fixture.Env) { z.Exec("DEBUG", "CHANGE-REPL-ID") },
+		"a full cache evicts the marker": func(z *fixture.Env) {
+			z.Exec("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+			z.Exec("CONFIG", "SET", "maxmemory", 1)
+			redistest.AwaitServer(z.T, "the marker is evicted", func() bool { return !z.Exists(fixture.EpochKey) })
+			z.Exec("CONFIG", "SET", "maxmemory", 0)
+		},
+		"the TTL grows, as if the clock jumped back": func(z *fixture.Env) {
+			z.Exec("PEXPIRE", fixture.EpochKey, time.Hour.Milliseconds())
+		},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.NewOn(t, startWithDebug(t))
+			clients := z.Clients(2)
+			for range 2 {
+				for _, c := range clients {
+					wantNoGrace(z, c)
+				}
+			}
+			event(z)
+			for _, c := range append(clients, z.DirectClient()) {
+				wantNoGrace(z, c)
+			}
+		})
+	}
+}
+
+// startWithDebug starts a server that permits DEBUG, which Redis 6.2 does without being told.
+func startWithDebug(t *testing.T) *redistest.Server {
+	server := redistest.Start(t)
+	if major, _ := server.Version(); major < 7 {
+		return server
+	}
+	return redistest.Start(t, "--enable-debug-command", "yes")
+}
+
+func TestAClockThatJumpsBackDoesNotProlongOrRepeatAGracePeriod(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchoverWith(t)
+		client := useServer(s.Env, s.newProcess())
+		losses["promotion"](s)()
+		_, err := client.RLock("orders").TryLock(s.Ctx(), 50*time.Millisecond, 0)
+		s.WantError("TryLock", err, holdfast.ErrUnavailable)
+		s.Exec("PEXPIRE", fixture.EpochKey, time.Hour.Milliseconds())
+		wantGrace(s.Env, nil, s.newProcess().RLock("orders").Lock)
+		s.Exec("PEXPIRE", fixture.EpochKey, time.Hour.Milliseconds())
+		wantNoGrace(s.Env, s.newProcess())
+	})
+}
+
+// The only user of a database knows whether a flush has lost a lock.
+func TestAFlushPausesASoleClientOnlyIfItHasHolds(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		for range 3 {
+			wantNoGrace(z, z.Client)
+			z.Exec("FLUSHALL")
+		}
+		first := z.MustLock(z.Lock)
+		z.Exec("FLUSHALL")
+		wantGrace(z, first, z.Lock.Lock)
+	})
+}
+
+// Where the marker cannot work, locks work without it and leave no key. The client does not keep
+// trying it, and Check says why.
+func TestLocksWorkWhereTheGracePeriodIsInactive(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		rules, reason string
+		opts          []holdfast.Option
+	}{
+		"no INFO":                   {rules: "~* -info", reason: "with INFO"},
+		"no marker":                 {rules: "~unrelated* ~holdfast-check-*", reason: fixture.EpochKey},
+		"WithoutBatching":           {rules: "~*", reason: "WithoutBatching", opts: []holdfast.Option{holdfast.WithoutBatching()}},
+		"turned off, so no warning": {rules: "~*", opts: []holdfast.Option{fixture.WithoutGrace}},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			rules := []any{"ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all"}
+			for rule := range strings.FieldsSeq(c.rules) {
+				rules = append(rules, rule)
+			}
+			z.Exec(rules...)
+			var log fixture.Log
+			rdb := z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.Username, o.Password = "app", "secret" })
+			client := useServer(z, z.NewClient(rdb, append(c.opts, holdfast.WithLogger(log.Logger()))...))
+			before := z.Proxy.Seen()
+			for range 20 {
+				wantNoGrace(z, client)
+				time.Sleep(time.Second)
+			}
+			if got := z.Proxy.Seen(); got["EVAL"] != before["EVAL"] || got["HGET"] > 0 || z.Exists(fixture.EpochKey) {
+				t.Errorf("got the commands %v after %v, or a marker, want no checks", got, before)
+			}
+			z.WantError("Check", client.Check(z.Ctx()), nil)
+			_, warning, warned := strings.Cut(log.Text(t), "grace period is inactive")
+			if warned != (c.reason != "") || !strings.Contains(warning, c.reason) {
+				t.Errorf("got the log\n%swant the reason %q", log.Text(t), c.reason)
+			}
+		})
+	}
+}
+
+// The check makes each acquire a pipeline, which such a hook may not see. A client must still use
+// one key for a lock, and be protected.
+func TestAHookThatPrefixesKeysKeepsOneKeyAndTheGracePeriod(t *testing.T) {
+	t.Parallel()
+	both := fixture.KeyPrefix("app:")
+	for name, hook := range map[string]redistest.Hook{"all scripts": both, "ProcessHook alone": {Command: both.Command}} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			connect := func() *holdfast.Client {
+				rdb := z.Dial(z.Server.Addr())
+				rdb.AddHook(hook)
+				return useServer(z, z.NewClient(rdb))
+			}
+			holder, rival := connect(), connect()
+			first := z.MustLock(holder.RLock("orders"))
+			if got := z.Server.LockKeys(t, "*"); fmt.Sprint(got) != "[app:orders]" || !z.Exists("app:"+fixture.EpochKey) {
+				t.Errorf("got the keys %q, want app:orders and a marker with that prefix", got)
+			}
+			z.Exec("FLUSHALL")
+			wantGrace(z, first, rival.RLock("orders").Lock)
+		})
+	}
+}
+
+// The application has not asked for a marker, and its mapper may give all names a few keys.
+func TestTheMarkerStaysOutOfTheLocksOfAStripingMapper(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		client := z.DirectClient(holdfast.WithNameMapper(func(string) string { return "stripe" }))
+		wantNoGrace(z, client)
+		wantNoGrace(z, client)
+		if got := z.Server.LockKeys(z, "*"); len(got) > 0 || !z.Exists(fixture.EpochKey) {
+			z.Errorf("got the keys %q, want only an unmapped marker", got)
+		}
+	})
+}
+
+// A witness costs Redis more than the lock, so it follows only two batches a second.
+func TestALockTakesTwoRoundTripsAndFewWitnesses(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		var trips atomic.Int64
+		rdb := z.Dial(z.Server.Addr())
+		z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil)
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if cmds[0].Name() != "hello" {
+				trips.Add(1)
+			}
+			return send()
+		}))
+		lock := z.NewClient(rdb).RLock("orders")
+		h := z.MustLock(lock)
+		if got := trips.Load(); got != 3 {
+			t.Errorf("the first acquire: got %d round trips, want 3", got)
+		}
+		z.MustUnlock(h)
+		time.Sleep(time.Second)
+		trips.Store(0)
+		before := z.CommandCount("eval")
+		for range 50 {
+			z.WantError("Do", lock.Do(z.Ctx(), func(context.Context) error { return nil }), nil)
+			time.Sleep(40 * time.Millisecond)
+		}
+		if got, witnesses := trips.Load(), z.CommandCount("eval")-before; got > 101 || witnesses > 5 {
+			t.Errorf("50 locks in 2s: got %d round trips and %d witnesses, want 100 and 4", got, witnesses)
+		}
+	})
+}
+
+// The replaced master keeps its connections and redirects the acquire, so nothing but that
+// redirect shows the failover to a client that has just checked the marker.
+func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 3, 1)
+	master := z.Nodes.MasterOf("orders")
+	rdb := z.Nodes.Client(t)
+	client := z.NewClient(rdb, holdfast.WithFailoverGrace(time.Hour))
+	z.MustUnlock(z.MustLock(client.RLock("orders")))
+	z.AwaitReplica(master)
+	replica := z.Nodes.ReplicasOf(master)[0]
+	z.ExecOn(replica, "CLUSTER", "FAILOVER")
+	redistest.Eventually(t, fixture.Timeout, "a lock meets the grace period", func() bool {
+		promoted := strings.Contains(replica.Do(z.Ctx(), "INFO", "replication").String(), "role:master")
+		h, err := client.RLock("orders").Lock(z.Ctx(), fixture.SingleAttempt)
+		if err == nil && promoted {
+			t.Error("got a lock after the promotion, want a grace period")
+		}
+		if err == nil {
+			_ = h.Unlock(z.Ctx())
+		}
+		return err != nil && strings.Contains(err.Error(), "grace period")
+	})
+	for _, name := range fixture.NumberedNames("job:%d", 20) {
+		if owner := z.Nodes.MasterOf(name); owner != master && owner != replica {
+			z.MustUnlock(z.MustLock(client.RLock(name), fixture.SingleAttempt))
+		}
+	}
+}
