@@ -97,8 +97,8 @@ func analyze(r round, events []event) *analysis {
 	if !a.Aborted {
 		a.findLeaks()
 	}
+	a.findUntrustedGrants()
 	if a.Failover {
-		a.findUntrustedGrants()
 		a.countRecoveries()
 	} else if !a.Planned { // a failover loses queue entries
 		a.findOvertakenWaiters()

@@ -74,8 +74,8 @@ func (d *deployment) leftovers() (left []string, err error) {
 				err = errors.Join(err, e)
 			}
 			for _, name := range names {
-				isMarker := d.failover && strings.HasPrefix(name, recoveryMarker)
-				if name != ballast && !mayRemain(name) && !isMarker && !isExpiringProbe(ctx, node, name) {
+				isMarker := d.failover && strings.HasPrefix(name, recoveryMarker) && !isEpochMarker(name)
+				if name != ballast && !mayRemain(name) && !isMarker && !expiresInTime(ctx, node, name) {
 					left = append(left, name)
 				}
 			}
@@ -95,16 +95,22 @@ func mayRemain(key string) bool {
 	})
 }
 
-// isExpiringProbe reports whether a key belongs to a probe of the server, and is gone or
-// expires within the documented time. The clients are still open during the leak check, so
-// such a key can appear at any moment.
-func isExpiringProbe(ctx context.Context, node *redistest.Server, key string) bool {
-	const noExpiry, probeTTL = -1, 3 * time.Second
-	if !strings.HasSuffix(key, ":holdfast_probe") {
+// expiresInTime reports whether a key is an epoch marker or belongs to a probe of the
+// server, and is gone or expires within the documented time. The clients are still open
+// during the leak check, so such a key can appear at any moment.
+func expiresInTime(ctx context.Context, node *redistest.Server, key string) bool {
+	const noExpiry = -1
+	var limit time.Duration
+	switch {
+	case strings.HasSuffix(key, ":holdfast_probe"):
+		limit = 3 * time.Second
+	case isEpochMarker(key):
+		limit = 2*time.Minute + defaultGrace
+	default:
 		return false
 	}
 	ttl, err := node.Do(ctx, "PTTL", key).Int64()
-	return err == nil && ttl != noExpiry && ttl <= probeTTL.Milliseconds()
+	return err == nil && ttl != noExpiry && ttl <= limit.Milliseconds()
 }
 
 // isAdvisoryQueue reports whether a key is one of the two of an advisory queue.

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAProbeKeyIsALeakOnlyIfItDoesNotExpireInTime(t *testing.T) {
+func TestAProbeKeyOrEpochMarkerIsALeakOnlyIfItDoesNotExpireInTime(t *testing.T) {
 	d, err := startDeployment(round{Topology: "standalone"})
 	if err != nil {
 		t.Fatal(err)
@@ -15,11 +15,14 @@ func TestAProbeKeyIsALeakOnlyIfItDoesNotExpireInTime(t *testing.T) {
 	const write = `
 		redis.call('SET', 'expiring:holdfast_probe', '', 'EX', 3)
 		redis.call('SET', 'late:holdfast_probe', '', 'EX', 3600)
+		redis.call('SET', 'holdfast_recovery:epoch', '', 'EX', 125)
+		redis.call('SET', 'holdfast_recovery:1:epoch', '', 'EX', 3600)
+		redis.call('SET', 'holdfast_recovery:2:epoch', '')
 		return redis.call('SET', 'permanent:holdfast_probe', '')`
 	if err := d.single.Do(t.Context(), "EVAL", write, 0).Err(); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"late:holdfast_probe", "permanent:holdfast_probe"}
+	want := []string{"holdfast_recovery:1:epoch", "holdfast_recovery:2:epoch", "late:holdfast_probe", "permanent:holdfast_probe"}
 	if got, err := d.leftovers(); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q and %v, want %q", got, err, want)
 	}

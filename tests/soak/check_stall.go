@@ -63,13 +63,20 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 	if a.Failover {
 		global, byLock = a.failoverPauses()
 	}
+	global = append(global, a.gracePeriods()...)
 	byTrip := map[roundTrip][]span{}
 	for _, f := range a.faults {
 		s := span{f.Call, f.Time + f.Grace}
 		if a.Failover {
 			s.to += int64(failoverTimeout)
 		}
+		if f.Verb != "" { // the fault hit a check
+			for _, lock := range a.locksAwaiting(f) {
+				byLock[lock] = append(byLock[lock], s)
+			}
+		}
 		switch {
+		case f.Verb == verbEpochRead: // unlike a witness, it never precedes a batch
 		case f.Lock != "":
 			byLock[f.Lock] = append(byLock[f.Lock], s)
 			if trip, ok := a.tripOf(f); ok {
@@ -121,11 +128,11 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 	// A partitioned client cannot roll back what it may have acquired.
 	for lock, ops := range a.ops {
 		for _, op := range ops {
-			if !op.Unknown || !strings.HasSuffix(op.Verb, ".acquire") {
+			if !op.Unknown && op.Untrusted == "" || !strings.HasSuffix(op.Verb, ".acquire") {
 				continue
 			}
 			for _, f := range a.faults {
-				if f.Worker == op.Worker && f.Lock == "" && f.Call < op.Time && f.Time > op.Call {
+				if f.Worker == op.Worker && f.Lock == "" && f.Verb == "" && f.Call < op.Time && f.Time > op.Call {
 					byLock[lock] = append(byLock[lock],
 						span{op.Call, min(f.Time+min(f.Grace, int64(graceUnavailable)), op.Time+op.Lease+50*ms)})
 				}
@@ -297,7 +304,7 @@ func (a *analysis) failoverPauses() (global []span, byLock map[string][]span) {
 			byLock[e.Lock] = append(byLock[e.Lock], span{e.Call, e.Time + int64(graceUnavailable)})
 		}
 	}
-	global = merged(global)
+	global = merged(append(global, a.gracePeriods()...))
 	for lock := range a.ops {
 		if strings.HasPrefix(lock, "fair") { // the removal of a waiter may have been lost
 			for _, s := range merged(slices.Concat(global, byLock[lock])) {

@@ -110,7 +110,7 @@ func trustMargin(lease int64) int64 { return min(max(lease/100, 10*ms), lease/4)
 // does, so the error is in the library's favor.
 func (a *analysis) latestWindowEnd(owner string, before int64) (until int64, known bool) {
 	for _, op := range a.byOwner[owner] {
-		if op.setsLease() && op.Untrusted == "" && !op.Unknown && len(op.Reply) > 0 &&
+		if op.setsLease() && op.mayBeTrustedAt(before) && !op.Unknown && len(op.Reply) > 0 &&
 			op.Reply[0] == 1 && op.Time <= before {
 			until, known = max(until, op.Call+op.Lease-trustMargin(op.Lease)), true
 		}
@@ -122,7 +122,8 @@ func (a *analysis) latestWindowEnd(owner string, before int64) (until int64, kno
 // which may be earlier than latestWindowEnd. An operation that was rejected and resent in
 // another form counts from its first send. A reply that arrives later than slack after
 // the end of the window is ignored. Among the duplicates of an acquire, only the first
-// reply counts.
+// reply counts. A later acquire starts a new window, because the owner of a fair lock may
+// have taken it during a grace period without trusting it.
 func (a *analysis) earliestWindowEnd(owner string, before, slack int64) (until int64, known bool) {
 	firstSend := int64(0)
 	acquired := map[int]int64{} // when, by the count before it
@@ -149,7 +150,7 @@ func (a *analysis) earliestWindowEnd(owner string, before, slack int64) (until i
 			// The process may freeze after the hook has seen the reply, and before the
 			// library has extended the window.
 			late := int64(a.frozenIn(span{op.Time, max(until, op.Time)}))
-			if op.Reply[0] == 1 && (!known || op.Time+late < until+slack) {
+			if op.Reply[0] == 1 && (!known || acquires && op.Count == 0 || op.Time+late < until+slack) {
 				until, known = max(until, call+op.Lease-trustMargin(op.Lease)), true
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Names of faults that the mutations use.
+// Names of faults that the round "grace" and the mutations use.
 const (
 	killedWhileCut     = "primary killed, replication cut"
 	killedWhileStalled = "primary killed, replication stalled"
@@ -18,6 +18,7 @@ const (
 	sidesChanged       = "partition, replica changes sides"
 	promotedAgain      = "stale primary promoted again"
 	restartedEmpty     = "primary restarted empty"
+	restartedStale     = "primary restarted stale"
 	quorumFlushed      = "servers of five flushed"
 	flushed            = "primary flushed"
 	quorumEmptied      = "servers of five restarted empty"
@@ -36,7 +37,7 @@ var shardLosses = []fault{
 	onShard(sidesChanged, func(o *outage) { o.partition(append(slices.Clone(o.replicas[1:]), o.primary)...) }),
 	onShard(promotedAgain, (*outage).failBack),
 	onShard(restartedEmpty, func(o *outage) { o.step(func() error { return o.deployment.restartEmpty(o.primary, o.primary) }) }),
-	onShard("primary restarted stale", func(o *outage) {
+	onShard(restartedStale, func(o *outage) {
 		o.send(o.primary, "SAVE")
 		o.sleep(200*time.Millisecond, 1500*time.Millisecond)
 		o.step(func() error { return o.deployment.restart(o.primary, o.primary) })

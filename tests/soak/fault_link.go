@@ -37,11 +37,11 @@ func commandFaults(disabled bool, rate float64) map[string][]faultproxy.Chance {
 	for i := range scripts {
 		scripts[i].P *= rate
 	}
-	return map[string][]faultproxy.Chance{"EVALSHA": scripts, "EVAL": scripts, "RESTORE": scripts,
+	return map[string][]faultproxy.Chance{"EVALSHA": scripts, "EVAL": scripts, "RESTORE": scripts, "HGET": scripts,
 		"SUBSCRIBE": messages, "SSUBSCRIBE": messages}
 }
 
-var faultedCommands = []string{"EVALSHA", "EVAL", "RESTORE", "SUBSCRIBE", "SSUBSCRIBE"}
+var faultedCommands = []string{"EVALSHA", "EVAL", "RESTORE", "HGET", "SUBSCRIBE", "SSUBSCRIBE"}
 
 // graceOf returns the grace period of a fault of a single command.
 func graceOf(e faultproxy.Event) time.Duration {
@@ -139,6 +139,7 @@ func (r *runner) recordCommandFaults() {
 
 // recordCommandFault records the fault of one command. Its scope is the locks in the
 // command or, if there are none, the worker. The owners identify the command's pipeline.
+// A check for a grace period has no owner, and is recorded with its verb instead.
 func (r *runner) recordCommandFault(worker string, e faultproxy.Event) {
 	at := monotonic(e.At)
 	line := event{Kind: kindFault, Call: at - int64(readTimeout), Time: at, Worker: worker,
@@ -146,8 +147,14 @@ func (r *runner) recordCommandFault(worker string, e faultproxy.Event) {
 	if strings.HasSuffix(e.Name, "SUBSCRIBE") {
 		line.What += " of a subscription"
 	}
+	words := append([]string{e.Name}, e.Args...)
+	if isWitnessEval(words) {
+		line.Verb = verbWitness
+	} else if isEpochRead(words) {
+		line.Verb = verbEpochRead
+	}
 	seen := map[string]bool{}
-	for _, op := range decodeCommand(append([]string{e.Name}, e.Args...)) {
+	for _, op := range decodeCommand(words) {
 		if op.Lock != "" && !seen[op.Lock] {
 			seen[op.Lock] = true
 			line.Lock, line.Owner = op.Lock, op.Owner

@@ -130,8 +130,13 @@ func (r *runner) runSchedule(ctx, abort context.Context, name string, faults []f
 				return
 			}
 			r.inject(f, faults[i])
-			if losesData(faults[i].name) { // the next fault sometimes falls within the recovery delay
-				f.lostAt = time.Now()
+			if !losesData(faults[i].name) {
+				continue
+			}
+			f.lostAt = time.Now()
+			if r.reliesOnGrace() { // the next fault needs locks that it can lose
+				f.sleep(r.gracePeriod(), r.gracePeriod())
+			} else { // the next fault sometimes falls within the recovery delay
 				f.sleep(recoveryDelay/2, 3*recoveryDelay)
 			}
 		}

@@ -38,6 +38,7 @@ const (
 	kindLatchOpened   eventKind = "opened"  // a latch's Wait returned
 	kindCountDown     eventKind = "counted" // a task counted its latch down
 	kindPause         eventKind = "pause"   // a confirmation failed, or a recovery delay ran
+	kindGrace         eventKind = "grace"   // a witness showed a failover grace period
 	kindExport        eventKind = "export"  // the export of its span delayed an acquire's return
 )
 
@@ -65,8 +66,9 @@ type event struct {
 	Verb      string  `json:"v,omitempty"` // of an operation
 	Count     int     `json:"n,omitempty"` // the hold count before an acquire or after a release
 	Reply     []int64 `json:"a,omitempty"`
-	Unknown   bool    `json:"u,omitempty"`     // it may have been executed, or may still be
-	Untrusted string  `json:"doubt,omitempty"` // why the client must not trust a successful reply
+	Unknown   bool    `json:"u,omitempty"`      // it may have been executed, or may still be
+	Untrusted string  `json:"doubt,omitempty"`  // why the client must not trust a successful reply
+	GraceEnd  int64   `json:"graced,omitempty"` // if that is a grace period, its earliest end
 
 	Entry string `json:"entry,omitempty"` // the waiter's entry in the advisory queue
 	queueStatus

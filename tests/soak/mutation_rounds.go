@@ -1,6 +1,9 @@
 package main
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A mutationRound is the short round that exposes the mutation of the same name in
 // mutations.Soak. Only its workers are built with the bug. The mutation is caught if
@@ -12,7 +15,7 @@ type mutationRound struct {
 	since    string   // the oldest Redis version on which it is a bug, if any
 }
 
-var mutationRounds = append(libraryMutationRounds, failoverMutationRounds...)
+var mutationRounds = slices.Concat(libraryMutationRounds, graceMutationRounds, failoverMutationRounds)
 
 var libraryMutationRounds = []mutationRound{
 	{
@@ -90,7 +93,7 @@ var libraryMutationRounds = []mutationRound{
 	}, {
 		name: "no persistence, and kill -9",
 		round: round{
-			NoPersistence: true, Load: map[string]int{"hot": 4, "keep": 2},
+			NoPersistence: true, Grace: noGrace, Load: map[string]int{"hot": 4, "keep": 2},
 			NoCommandFaults: true, Faults: []string{"kill -9"},
 			FaultInterval: 700 * time.Millisecond,
 		},
@@ -204,6 +207,22 @@ var libraryMutationRounds = []mutationRound{
 	},
 }
 
+// graceMutationRounds show that the round "grace" depends on the grace period.
+var graceMutationRounds = []mutationRound{
+	{
+		name:     "no grace period by default",
+		round:    graceRound("sentinel").withDuration(15 * time.Second),
+		caughtBy: []string{checkOverlap},
+	}, {
+		name: "a grant is trusted during a grace period",
+		round: round{
+			Load: map[string]int{"hot": 4, "fair": 2}, NoCommandFaults: true,
+			Faults: []string{"kill -9"}, FaultInterval: 2 * time.Second,
+		},
+		caughtBy: []string{checkWindow},
+	},
+}
+
 // failoverMutationRounds show that the failover rounds depend on the options, and on the
 // details of their implementation.
 var failoverMutationRounds = []mutationRound{
@@ -259,13 +278,14 @@ func focusedRound(topology string, load map[string]int, faults ...string) round 
 }
 
 func withoutOptions(r round) round {
-	r.Acks, r.Delay = 0, 0
+	r.Acks, r.Delay, r.Grace = 0, 0, noGrace
 	return r
 }
 
-// withoutDelay leaves only WithReplicaAcks, whose faults the delay would hide. That is
-// safe while the only replica is the one that is promoted. Leases outlast a failover.
+// withoutDelay leaves only WithReplicaAcks, whose faults the delay or the grace period
+// would hide. That is safe while the only replica is the one that is promoted. Leases
+// outlast a failover.
 func withoutDelay(r round, interval time.Duration) round {
-	r.Delay, r.Replicas, r.Watchdog, r.FaultInterval = 0, 1, 8*time.Second, interval
+	r.Delay, r.Grace, r.Replicas, r.Watchdog, r.FaultInterval = 0, noGrace, 1, 8*time.Second, interval
 	return r
 }

@@ -51,7 +51,7 @@ func runMutations(ctx context.Context, s settings) ([]mutationResult, error) {
 	slots := make(chan struct{}, parallelMutations)
 	var group sync.WaitGroup
 	for i, m := range mutationRounds {
-		if !strings.Contains(m.name, s.only) || s.failover && !m.round.Failover {
+		if !strings.Contains(m.name, s.only) || s.failover && (!m.round.Failover || m.round.reliesOnGrace()) {
 			continue
 		}
 		if m.since != "" && olderThan(redisVersion(), m.since) {

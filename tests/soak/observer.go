@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,6 +21,8 @@ type observer struct {
 	killable bool // also record operations before they are sent
 	acks     int
 	delay    time.Duration
+
+	graceEnds sync.Map // by the value of an epoch marker; see recordGrace
 }
 
 func (o *observer) hook() redis.Hook {
@@ -30,7 +33,7 @@ func (o *observer) onCommand(ctx context.Context, cmd redis.Cmder, next redis.Pr
 	call := now()
 	ops := o.beforeSend(cmd, call)
 	err := next(ctx, cmd)
-	o.recordPause(o.confirmationOf(err, cmd), call)
+	o.confirm(call, err, cmd)
 	o.afterReply(ops, cmd, err, confirmation{})
 	return err
 }
@@ -42,17 +45,28 @@ func (o *observer) onPipeline(ctx context.Context, cmds []redis.Cmder, next redi
 		ops[i] = o.beforeSend(cmd, call)
 	}
 	err := next(ctx, cmds)
-	v := o.confirmationOf(err, cmds...)
-	o.recordPause(v, call)
+	v := o.confirm(call, err, cmds...)
 	for i, cmd := range cmds {
 		o.afterReply(ops[i], cmd, cmd.Err(), v)
 	}
 	return err
 }
 
+// confirm reads and records the witness or the check of a round trip.
+func (o *observer) confirm(call int64, err error, cmds ...redis.Cmder) (v confirmation) {
+	if o.acks > 0 || o.delay > 0 {
+		v = o.confirmationOf(err, cmds...)
+		o.recordPause(v, call)
+	}
+	if o.delay == 0 {
+		o.readCheck(&v, cmds, call)
+	}
+	return v
+}
+
 // beforeSend decodes the operations of a command that is about to be sent.
 func (o *observer) beforeSend(cmd redis.Cmder, call int64) []event {
-	ops := decodeCommand(stringArgs(cmd.Args()))
+	ops := decodeCommand(commandWords(cmd))
 	for i := range ops {
 		ops[i].Kind, ops[i].Call, ops[i].Worker = kindOp, call, o.worker
 		if o.killable && ops[i].Lock != "" {
@@ -75,6 +89,9 @@ func (o *observer) afterReply(ops []event, cmd redis.Cmder, err error, v confirm
 		replies = splitReplies(value.Val(), len(args) > 0 && fmt.Sprint(args[len(args)-1]) == "")
 	}
 	for _, op := range ops {
+		if op.Verb == verbWitness && op.replyIndex < len(replies) {
+			o.recordGrace(replies[op.replyIndex], op.Call)
+		}
 		if op.Lock == "" {
 			continue
 		}

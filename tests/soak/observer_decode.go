@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // This file decodes the library's commands and their replies. It must follow any change
 // to the arguments or the reply of a Lua script.
 
-func stringArgs(args []any) []string {
+func commandWords(cmd redis.Cmder) []string {
+	args := cmd.Args()
 	words := make([]string, len(args))
 	for i, arg := range args {
 		words[i] = fmt.Sprint(arg)
@@ -24,7 +28,7 @@ func decodeCommand(words []string) []event {
 	if len(words) == 4 && strings.EqualFold(words[0], "restore") { // see internal/script/restore.go
 		return decodeBatch(0, "rlock.acquire", words[1:2], []string{words[2], words[3], "0"})
 	}
-	if len(words) < 4 || !strings.HasPrefix(strings.ToLower(words[0]), "eval") {
+	if len(words) < 4 || !strings.HasPrefix(strings.ToLower(words[0]), "eval") || isWitnessEval(words) {
 		return nil
 	}
 	nkeys, err := strconv.Atoi(words[2])
@@ -49,6 +53,38 @@ func decodeCommand(words []string) []event {
 		replyIndex++
 	}
 	return ops
+}
+
+// The verbs of the witness and of a read of the epoch marker. They concern no lock.
+const (
+	verbWitness   = "server.identify"
+	verbEpochRead = "epoch.read"
+)
+
+// witnessWords is the length of the command that sends internal/script/witness.lua without
+// the dispatcher: EVAL, the source, the number of keys, the marker and nine arguments.
+const witnessWords = 13
+
+func isWitnessEval(words []string) bool {
+	return len(words) == witnessWords && strings.EqualFold(words[0], "eval") && strings.HasPrefix(words[3], recoveryMarker)
+}
+
+// A reading is the part of the reply to a witness that the checks need.
+type reading struct {
+	age       time.Duration // of the recovery marker; negative if it cannot start
+	epoch     string        // the value of the epoch marker
+	graceLeft time.Duration
+}
+
+func decodeWitness(reply any) (r reading, ok bool) {
+	list, _ := reply.([]any)
+	if len(list) != 10 {
+		return r, false
+	}
+	age, _ := list[4].(int64)
+	epoch, _ := list[5].(string)
+	left, ok := list[6].(int64)
+	return reading{time.Duration(age) * time.Millisecond, epoch, time.Duration(left) * time.Millisecond}, ok
 }
 
 // batchVerbs maps the verb of a batch operation to the verb of its parts, and to the

@@ -10,18 +10,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// This file decides which replies a client with WithReplicaAcks or WithRecoveryDelay must
-// not trust.
+// This file decides which replies a client must not trust. It reads the confirmation of a
+// client with WithReplicaAcks or WithRecoveryDelay.
 
-// recoveryMarker is the prefix of the permanent keys that the witness writes.
+// recoveryMarker is the prefix of the keys that the witness writes.
 const recoveryMarker = "holdfast_recovery"
 
-// A confirmation is what the witness and WAIT of a pipeline report about the commands
-// before them.
+// A confirmation is what the witness, WAIT or the check of a pipeline report about the
+// commands before them.
 type confirmation struct {
 	witnessed bool
 	untrusted string        // why no successful reply may be trusted
 	delayLeft time.Duration // the remaining recovery delay; it blocks new owners
+
+	checkLost string // why the check for a grace period has no reply
+	graceEnd  int64  // the earliest end of the current grace period, or 0
 }
 
 // confirmationOf reads the confirmation from the replies to a pipeline.
@@ -31,12 +34,12 @@ func (o *observer) confirmationOf(err error, cmds ...redis.Cmder) (v confirmatio
 		return v
 	}
 	v.witnessed = true
-	reply, _ := decodeReply(replyOf(cmds[at])) // the server's time, and the marker's age or -1
+	r, ok := decodeWitness(replyOf(cmds[at]))
 	switch {
-	case len(reply) != 2:
+	case !ok:
 		v.untrusted = fmt.Sprint("witness: ", cmp.Or(cmds[at].Err(), err))
 	case o.delay > 0:
-		v.delayLeft = max(0, o.delay-time.Duration(max(reply[1], 0))*time.Millisecond)
+		v.delayLeft = max(0, o.delay-max(r.age, 0))
 	}
 	if o.acks == 0 || v.untrusted != "" || len(cmds) == 1 { // a preflight is sent alone
 		return v
@@ -50,8 +53,7 @@ func (o *observer) confirmationOf(err error, cmds ...redis.Cmder) (v confirmatio
 }
 
 func isWitness(cmd redis.Cmder) bool {
-	args := cmd.Args()
-	return len(args) == 6 && cmd.Name() == "eval" && strings.HasPrefix(fmt.Sprint(args[3]), recoveryMarker)
+	return cmd.Name() == "eval" && isWitnessEval(commandWords(cmd))
 }
 
 // replyOf returns a command's reply, or nil if none was read.
@@ -80,6 +82,10 @@ func (o *observer) markUntrusted(op *event, v confirmation) {
 	// reenters one.
 	grants := !strings.HasSuffix(op.Verb, ".renew") && op.Count == 0
 	switch {
+	case grants && v.checkLost != "":
+		op.Untrusted = v.checkLost
+	case grants && v.graceEnd != 0 && v.untrusted == "":
+		op.Untrusted, op.GraceEnd = "grace period", v.graceEnd
 	case o.acks == 0 && (o.delay == 0 || !grants):
 	case !v.witnessed:
 		op.Untrusted = "no witness"
@@ -88,6 +94,12 @@ func (o *observer) markUntrusted(op *event, v confirmation) {
 	case grants && v.delayLeft > 0:
 		op.Untrusted = "recovery delay"
 	}
+}
+
+// mayBeTrustedAt reports whether a client may rely on a successful reply at the given time.
+// A grace period that ends before the client has processed the reply does not affect it.
+func (e event) mayBeTrustedAt(at int64) bool {
+	return e.Untrusted == "" || e.GraceEnd != 0 && e.GraceEnd <= at
 }
 
 // setsLease reports whether an operation starts or extends a trust window if it succeeds.

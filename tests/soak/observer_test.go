@@ -210,22 +210,30 @@ func TestTheQueueStatusIsSplitFromAReply(t *testing.T) {
 	}
 }
 
+// replied returns a command that has the given reply or error.
+func replied(t *testing.T, reply any, args ...any) redis.Cmder {
+	cmd := redis.NewCmd(t.Context(), args...)
+	if err, failed := reply.(error); failed {
+		cmd.SetErr(err)
+	} else {
+		cmd.SetVal(reply)
+	}
+	return cmd
+}
+
+// witnessReplying returns a witness with its reply. The times are in milliseconds.
+func witnessReplying(t *testing.T, marker string, age int64, epoch string, graceLeft int64) redis.Cmder {
+	return replied(t, []any{int64(1), "id", int64(0), int64(0), age, epoch, graceLeft, "", int64(0), int64(0)},
+		"eval", "source", 1, marker, 0, 0, 5000, 0, 60000, "token", "name", "", "")
+}
+
 // The observer trusts a renewal if the witness and WAIT confirm it in the same pipeline.
 // A grant also needs a marker that is older than the recovery delay.
 func TestASuccessIsTrustedOnlyWithTheWitnessAndWait(t *testing.T) {
-	replied := func(reply any, args ...any) redis.Cmder {
-		cmd := redis.NewCmd(t.Context(), args...)
-		if err, failed := reply.(error); failed {
-			cmd.SetErr(err)
-		} else {
-			cmd.SetVal(reply)
-		}
-		return cmd
-	}
 	witness := func(age int64) redis.Cmder {
-		return replied([]any{int64(1), age}, "eval", "source", 1, recoveryMarker+":3", 1, true)
+		return witnessReplying(t, recoveryMarker+":3", age, "", 0)
 	}
-	wait := func(reply any) redis.Cmder { return replied(reply, "wait", 1, 150) }
+	wait := func(reply any) redis.Cmder { return replied(t, reply, "wait", 1, 150) }
 	o := &observer{acks: 1, delay: 2 * time.Second}
 	for name, c := range map[string]struct {
 		after          []redis.Cmder
@@ -239,7 +247,7 @@ func TestASuccessIsTrustedOnlyWithTheWitnessAndWait(t *testing.T) {
 		"WAIT elsewhere": {[]redis.Cmder{witness(2001)}, false, false},
 		"no witness":     {[]redis.Cmder{wait(int64(1))}, false, false},
 	} {
-		v := o.confirmationOf(nil, append([]redis.Cmder{replied(int64(1), "evalsha")}, c.after...)...)
+		v := o.confirmationOf(nil, append([]redis.Cmder{replied(t, int64(1), "evalsha")}, c.after...)...)
 		for verb, want := range map[string]bool{"rlock.acquire": c.grant, "rlock.renew": c.renewal} {
 			op := event{Verb: verb, Lease: second, Reply: []int64{1, 1}}
 			if o.markUntrusted(&op, v); (op.Untrusted == "") != want {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -30,7 +31,7 @@ var (
 // plannedRound has leases that are much longer than the stall that a failover excuses. Its
 // failovers are far enough apart that their excuses do not cover the whole round.
 var plannedRound = round{
-	Name: "planned", Topology: "sentinel", Lossy: true, Planned: true,
+	Name: "planned", Topology: "sentinel", Lossy: true, Planned: true, Grace: briefGrace,
 	NoCommandFaults: true, Watchdog: 15 * time.Second, Workers: 3,
 	Load:     map[string]int{"hot": 4, "fair": 2, "multi": 1, "fenced": 1, "readers": 3, "seats": 2},
 	Duration: 30 * time.Second, FaultInterval: 5 * time.Second,
@@ -68,6 +69,19 @@ func failoverRound(topology string, d time.Duration) round {
 	}
 }
 
+// graceRound returns a failover round with default options. Its leases outlast the grace
+// period, so holders have to notice a loss. It has no faults of links or workers, because
+// the grace period protects only holders that reach the new master in time, and only from
+// clients that have evidence of the loss.
+func graceRound(topology string) round {
+	return round{
+		Name: "grace", Topology: topology, Failover: true, Watchdog: 2 * defaultGrace, Workers: 3,
+		Load: failoverLoad, NoCommandFaults: true, Duration: 30 * time.Second,
+		Faults:        []string{restartedEmpty, restartedStale, killedWhileCut, flushed},
+		FaultInterval: 2 * time.Second, MinFaults: 1,
+	}
+}
+
 // failoverPlan is one cycle of failover rounds. The servers of a quorum have no replicas,
 // so its clients use only the delay.
 func failoverPlan(s settings, cycle int) []round {
@@ -91,18 +105,18 @@ func plan(s settings, cycle int) []round {
 	rounds := []round{
 		plannedRound,
 		{
-			Name: "standalone", Topology: "standalone", Workers: 3, Killable: 1,
+			Name: "standalone", Topology: "standalone", Grace: briefGrace, Workers: 3, Killable: 1,
 			Load: mixedLoad, Duration: 30 * time.Second,
 			FaultInterval: 350 * time.Millisecond,
 		},
 		{
-			Name: "sentinel", Topology: "sentinel", Workers: 3, Killable: 1,
+			Name: "sentinel", Topology: "sentinel", Grace: briefGrace, Workers: 3, Killable: 1,
 			Load: mixedLoad, Duration: 28 * time.Second,
 			FaultInterval: 300 * time.Millisecond,
 		},
 		{
 			Name: "cluster", Topology: "cluster", Workers: 3, Killable: 1, Load: mixedLoad,
-			Duration: 24 * time.Second, FaultInterval: 450 * time.Millisecond,
+			Grace: briefGrace, Duration: 24 * time.Second, FaultInterval: 450 * time.Millisecond,
 		},
 		{
 			Name: "queue", Topology: []string{"standalone", "cluster"}[cycle%2],
@@ -111,7 +125,7 @@ func plan(s settings, cycle int) []round {
 		},
 		{
 			Name: "quorum", Topology: "quorum", Workers: 3, Killable: 1, Load: quorumLoad,
-			Duration: 24 * time.Second, FaultInterval: 400 * time.Millisecond,
+			Grace: briefGrace, Duration: 24 * time.Second, FaultInterval: 400 * time.Millisecond,
 		},
 		{
 			Name: "uses", Topology: "standalone", NoCommandFaults: true, Workers: 2,
@@ -121,22 +135,22 @@ func plan(s settings, cycle int) []round {
 		hostRound("host-logger", loggerBlocked, 1),
 		hostRound("host-exporter", exporterSlow, 6),
 		{
-			Name: "lossy-sentinel", Topology: "sentinel", Lossy: true,
+			Name: "lossy-sentinel", Topology: "sentinel", Lossy: true, Grace: noGrace,
 			NoCommandFaults: true, Workers: 3, Load: lossyLoad, Duration: 16 * time.Second,
 			FaultInterval: 700 * time.Millisecond,
 		},
 		{
-			Name: "restore", Topology: "standalone", Workers: 2, Killable: 2,
+			Name: "restore", Topology: "standalone", Grace: briefGrace, Workers: 2, Killable: 2,
 			Load: map[string]int{"free": 8}, Duration: 12 * time.Second,
 			FaultInterval: 500 * time.Millisecond,
 		},
 		{
 			Name: "lossy-cluster", Topology: "cluster", Lossy: true, NoCommandFaults: true,
-			Workers: 3, Load: lossyLoad, Duration: 11 * time.Second,
+			Grace: briefGrace, Workers: 3, Load: lossyLoad, Duration: 11 * time.Second,
 			FaultInterval: 700 * time.Millisecond,
 		},
 		{
-			Name: "lossy-standalone", Topology: "standalone", Lossy: true,
+			Name: "lossy-standalone", Topology: "standalone", Lossy: true, Grace: briefGrace,
 			NoPersistence: true, NoCommandFaults: true, Workers: 3, Load: lossyLoad,
 			FirstWorkerLoad: map[string]int{"force": 1}, Duration: 10 * time.Second,
 			FaultInterval: 600 * time.Millisecond,
@@ -157,6 +171,7 @@ func plan(s settings, cycle int) []round {
 			rounds[i].Duration *= 2
 		}
 	}
+	rounds = slices.Insert(rounds, 0, graceRound([]string{"sentinel", "cluster"}[cycle%2]))
 	if s.failover {
 		rounds = nil
 	}

@@ -25,6 +25,7 @@ type report struct {
 	Safe       stats            `json:"safe"`
 	Lossy      stats            `json:"lossy"`
 	Failover   stats            `json:"failover"`        // rounds with both options
+	Grace      stats            `json:"grace"`           // rounds that rely on the grace period
 	Stuck      []string         `json:"stuck,omitempty"` // failover rounds that ended early
 	Violations []violation      `json:"violations"`
 	Mutations  []mutationResult `json:"controls,omitempty"`
@@ -34,7 +35,7 @@ type report struct {
 func newReport(seed uint64) *report {
 	return &report{Seed: seed, Commit: libraryCommit(), Redis: redisVersion(), Started: time.Now(),
 		Total: emptyStats(), Safe: emptyStats(), Lossy: emptyStats(),
-		Failover: emptyStats()}
+		Failover: emptyStats(), Grace: emptyStats()}
 }
 
 func (r *report) add(a *analysis) {
@@ -46,6 +47,9 @@ func (r *report) add(a *analysis) {
 	}
 	if a.Acks > 0 && a.Delay > 0 {
 		r.Failover.merge(a.stats)
+	}
+	if a.reliesOnGrace() {
+		r.Grace.merge(a.stats)
 	}
 	if a.Stuck != "" {
 		r.Stuck = append(r.Stuck, a.Name+": "+a.Stuck)
@@ -72,12 +76,17 @@ func (r *report) printTable(w io.Writer) {
 	}
 	row("late in the register", "%d holders, %d entries", total.LateHolders, total.LateEntries)
 	row("overlaps after data loss", "%d, at most %v", total.Overlaps, roundDuration(total.OverlapMax))
-	if o := r.Failover; o.Rounds > 0 {
-		row("with both options", "%d rounds, %v, %d acquired", o.Rounds, time.Duration(o.Seconds)*time.Second, o.Acquired)
+	losses := func(name string, o stats) {
+		if o.Rounds == 0 {
+			return
+		}
+		row(name, "%d rounds, %v, %d acquired", o.Rounds, time.Duration(o.Seconds)*time.Second, o.Acquired)
 		row("  data losses, grants resumed", "%d, %d", o.DataLosses, o.Resumed)
 		row("  holds ended early by them", "%d", o.LostToDataLoss)
 		row("  untrusted replies", "%d", o.Untrusted)
 	}
+	losses("with the grace period", r.Grace)
+	losses("with both options", r.Failover)
 	row("Porcupine", "%d histories, %d operations, %d illegal, %d undecided", total.Histories,
 		total.Operations, total.Illegal, total.Undecided)
 	row("renewals, unanswered", "%d, %d", total.Renewals, total.RenewalsUnanswered)

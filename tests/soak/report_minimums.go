@@ -27,8 +27,11 @@ func (r *report) checkMinimums(s settings) {
 		require("acquires", total.Acquired, 15_000)
 		require("faults", total.AllFaults, 300)
 	} else {
-		require("acquires per minute", int(float64(total.Acquired)/total.Seconds*60), 20_000)
+		acquired, seconds := total.Acquired-r.Grace.Acquired, total.Seconds-r.Grace.Seconds // it mostly pauses
+		require("acquires per minute", int(float64(acquired)/seconds*60), 20_000)
 	}
+	require("grace periods after which grants resumed", r.Grace.Resumed, 2)
+	require("holds that ended in a grace period", r.Grace.LostToDataLoss, 1)
 	for _, what := range allFaultNames() {
 		require("faults of the type "+what, total.Faults[what], minFaultsPerType)
 	}

@@ -15,6 +15,14 @@ import (
 
 const watchdogTimeout = 3 * time.Second
 
+// Failover grace periods. A round that restarts or replaces a master every few seconds
+// would grant almost no lock with the default, so its other faults would hit nothing.
+const (
+	defaultGrace = 5 * time.Second
+	briefGrace   = 500 * time.Millisecond
+	noGrace      = time.Duration(-1)
+)
+
 // A round is the configuration of one test with new servers, links and workers, and one
 // class of faults.
 type round struct {
@@ -44,6 +52,7 @@ type round struct {
 	Replicas int           `json:"replicas,omitempty"` // of each primary; 0: one
 	Acks     int           `json:"acks,omitempty"`     // for WithReplicaAcks
 	Delay    time.Duration `json:"delay,omitempty"`    // for WithRecoveryDelay
+	Grace    time.Duration `json:"grace,omitempty"`    // for WithFailoverGrace; 0: the default
 	Stuck    string        `json:"stuck,omitempty"`    // why the servers did not recover from a fault
 }
 
@@ -59,6 +68,17 @@ func (r round) fsync() string {
 	}
 	return "always"
 }
+
+// gracePeriod returns the failover grace period of the round's clients, or 0.
+func (r round) gracePeriod() time.Duration {
+	if r.Grace == noGrace || r.Delay > 0 {
+		return 0
+	}
+	return cmp.Or(r.Grace, defaultGrace)
+}
+
+// reliesOnGrace reports whether only the grace period prevents overlaps after a data loss.
+func (r round) reliesOnGrace() bool { return r.Failover && r.gracePeriod() > 0 }
 
 // runsAlone reports whether the round needs the whole machine. Without processor time to
 // spare, a client with 100,000 holds deliberately delays acquires in favor of renewals,
@@ -108,6 +128,13 @@ func (r *runner) run(ctx context.Context, dir string) (err error) {
 	if err := r.startWorkers(); err != nil {
 		return err
 	}
+	if r.reliesOnGrace() { // a client that has not seen the server has no evidence of a loss
+		ready, cancel := context.WithTimeout(ctx, recoveryLimit)
+		defer cancel()
+		if err := eventually(ready, r.pool.allHaveAcquired); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
 	r.injectFaults(ctx)
 	if err := r.stuckErr(); err != nil && ctx.Err() == nil {
 		r.Stuck = err.Error()
@@ -148,7 +175,7 @@ func (r *runner) startWorkers() error {
 		if _, err := r.pool.start(workerConfig{
 			Name: name, Seed: r.Seed, History: r.history, Topology: r.Topology, Addrs: r.deployment.addrs(), Links: links,
 			Register: r.deployment.register.Addr(), Watchdog: r.Watchdog, Killable: killable, Load: load,
-			Failover: r.Failover, Acks: r.Acks, Delay: r.Delay, Traced: r.Host,
+			Failover: r.Failover, Acks: r.Acks, Delay: r.Delay, Grace: r.Grace, Traced: r.Host,
 		}); err != nil {
 			return err
 		}

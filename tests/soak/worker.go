@@ -40,6 +40,7 @@ type workerConfig struct {
 	Failover   bool           // the round is a failover round
 	Acks       int            // for WithReplicaAcks
 	Delay      time.Duration  // for WithRecoveryDelay
+	Grace      time.Duration  // see round.Grace
 	Traced     bool           // its clients export spans
 	Killable   bool           // it may be killed
 	Load       map[string]int // callers by workload
@@ -148,6 +149,9 @@ func (w *worker) open() error {
 	opts := []holdfast.Option{
 		holdfast.WithWatchdogTimeout(w.config.Watchdog), holdfast.WithLogger(slog.New(slog.NewTextHandler(&w.log, nil))),
 		holdfast.WithReplicaAcks(w.config.Acks), holdfast.WithRecoveryDelay(w.config.Delay),
+	}
+	if w.config.Grace != 0 {
+		opts = append(opts, holdfast.WithFailoverGrace(max(w.config.Grace, 0)))
 	}
 	if w.config.Traced {
 		opts = append(opts, holdfast.WithTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSyncer(&w.exporter))))

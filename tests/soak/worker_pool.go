@@ -208,6 +208,16 @@ func (p *workerPool) acquired() (sum int64) {
 	return sum
 }
 
+// allHaveAcquired returns an error unless every living worker has reported an acquire.
+func (p *workerPool) allHaveAcquired() error {
+	for _, w := range p.living() {
+		if w.acquired.Load() == 0 {
+			return fmt.Errorf("%s has acquired no lock", w.name)
+		}
+	}
+	return nil
+}
+
 // failed returns an error for each worker that exited unexpectedly.
 func (p *workerPool) failed() (err error) {
 	p.mu.Lock()
