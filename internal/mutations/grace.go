@@ -28,7 +28,7 @@ var grace = []Mutation{
 		"internal/backend/failover.go", " || hasHolds[s.home] && b.Confirmer.HasEpochs()", ""),
 	mutate("grace: a holder ignores a flush", "TestAnOldHoldNoticesALoss",
 		"internal/script/witness.go", ", Version: version}", ", Version: version[:0]}"),
-	mutate("grace: only a sample is verified", "TestALostExtensionIsRestoredAmongManyHolds",
+	mutate("grace: only a sample is verified", "TestAnExtensionThatIsConfirmedLate",
 		"internal/backend/failover.go", "key), all) {", "key), all && false) {"),
 	mutate("grace: a late lease is not verified", "TestAnExtensionThatIsConfirmedLate",
 		"internal/holding/owner.go", "o.backend.RecordLease(sent)", ""),

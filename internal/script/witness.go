@@ -163,7 +163,7 @@ type Identity struct {
 // Identify records the reply to w.Op, and returns what it shows.
 func (w *Witness) Identify(reply Reply) Identity {
 	r, _, err := w.record(reply)
-	if w.role == marksEpoch && (IsPermissionDenied(err) || err == nil && r.epoch == "") {
+	if w.role == marksEpoch && err == nil && r.epoch == "" {
 		w.server.doWithoutMarker()
 	}
 	version, _, _ := strings.Cut(r.epoch, " ")

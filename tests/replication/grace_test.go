@@ -4,17 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -82,7 +83,7 @@ func TestALostLockIsGrantedOnlyAfterItsHolderHasNoticed(t *testing.T) {
 			}
 			redistest.RunVirtual(t, loss+"/"+kind.name, func(t *testing.T) {
 				s := newSwitchoverWith(t)
-				holder, rival := useServer(s.Env, s.newProcess()), s.newProcess()
+				holder, rival := useServer(s.Env, s.newProcess()), useServer(s.Env, s.newProcess())
 				lose := prepare(s)
 				first := s.must(kind.hold(s.Ctx(), holder))
 				useServer(s.Env, rival)
@@ -128,26 +129,8 @@ func TestAnOldHoldNoticesALoss(t *testing.T) {
 	}
 }
 
-// The holder's newer locks are all intact, so a sample of those does not show the loss.
-func TestALostExtensionIsRestoredAmongManyHolds(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		s := newSwitchoverWith(t)
-		holder := s.newProcess()
-		h := s.MustLock(holder.RLock("orders"), holdfast.WithLease(10*time.Second))
-		s.LockAll(holder, fixture.NumberedNames("newer:%d", 20))
-		time.Sleep(2200 * time.Millisecond)
-		s.promote()
-		s.WantError("Extend", h.Extend(s.Ctx(), time.Minute), nil)
-		s.moveEndpoint()
-		time.Sleep(500 * time.Millisecond)
-		if ttl := s.TTL(); ttl < 59*time.Second {
-			t.Errorf("after one poll: got a TTL of %v, want the rest of the minute", ttl)
-		}
-	})
-}
-
 // The old master's reply to an extension arrives after the hold has been verified on the new one.
+// The holder's newer locks are all intact, so a sample of those would not show the loss.
 func TestAnExtensionThatIsConfirmedLateIsVerifiedAgain(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -167,8 +150,10 @@ func TestAnExtensionThatIsConfirmedLateIsVerifiedAgain(t *testing.T) {
 			<-reply
 			return err
 		}))
-		h := s.MustLock(s.NewClient(rdb).RLock("orders"), holdfast.WithLease(10*time.Second))
-		time.Sleep(time.Second)
+		holder := s.NewClient(rdb)
+		h := s.MustLock(holder.RLock("orders"), holdfast.WithLease(10*time.Second))
+		s.LockAll(holder, fixture.NumberedNames("newer:%d", 20))
+		time.Sleep(1200 * time.Millisecond)
 		s.promote()
 		time.AfterFunc(10*time.Millisecond, s.moveEndpoint)
 		time.AfterFunc(2500*time.Millisecond, func() { close(reply) })
@@ -186,19 +171,22 @@ func TestAGrantWhoseCheckIsLostIsNotTrusted(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchoverWith(t)
-		rival := useServer(s.Env, s.newProcess())
-		losses["promotion"](s)()
-		_, err := s.Client.RLock("orders").IsLocked(s.Ctx()) // loads the scripts
-		s.WantError("IsLocked", err, nil)
-		time.Sleep(time.Millisecond)
-		var dropped []string
-		s.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-			if c.Name == "EVAL" && slices.Contains(c.Args, fixture.EpochKey) && len(dropped) == 0 {
-				dropped = c.Args
-				return faultproxy.DropReply
+		var lose atomic.Bool
+		rdb := s.Dial(s.Proxy.Addr())
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			err, check := send(), cmds[len(cmds)-1]
+			if len(cmds) > 1 && lose.CompareAndSwap(true, false) {
+				check.(interface{ SetVal(any) }).SetVal(nil)
+				check.SetErr(io.EOF)
+				return io.EOF
 			}
-			return faultproxy.Pass
-		})
+			return err
+		}))
+		rival := useServer(s.Env, s.NewClient(rdb))
+		losses["promotion"](s)()
+		_, err := rival.RLock("orders").IsLocked(s.Ctx()) // loads the scripts
+		s.WantError("IsLocked", err, nil)
+		lose.Store(true)
 		wantGrace(s.Env, nil, rival.RLock("orders").Lock)
 	})
 }
