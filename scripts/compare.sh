@@ -22,8 +22,8 @@ for path in tests internal/redistest internal/faultproxy; do
 	rm -rf "$scratch/base/$path"
 	cp -R "$path" "$scratch/base/$path"
 done
-# The scenarios do not need the conformance suite, which may use an API that the base lacks.
-rm "$scratch/base/tests/internal/fixture/conformance.go"
+# The scenarios do not need these fixtures, which may use an API that the base lacks.
+rm "$scratch"/base/tests/internal/fixture/{conformance,grace}.go
 GOWORK=off "$go" -C "$scratch/base/tests" test -mod=mod -vet=off -c -o "$scratch/base.test" ./progress
 cd tests/progress
 "$go" test -vet=off -c -o "$scratch/new.test" .

@@ -272,8 +272,8 @@ func TestLateCallersThatArrivedTogetherAllAcquire(t *testing.T) {
 // Each caller becomes the head with most of its wait ahead, and gives up behind a long hold.
 func TestHeadsThatKeepChangingBehindALongHoldCostNoRequests(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		z.MustLock(z.DirectClient(fixture.WithoutGrace).RLock("orders"), holdfast.WithLease(time.Hour))
-		time.Sleep(time.Minute) // the hold is no longer probed
+		z.Exec("HSET", "orders", "holder:1", 1) // a holder that sends no requests
+		z.Exec("EXPIRE", "orders", 3600)
 		before := z.RequestCount()
 		for range 100 {
 			z.StartAcquire(z.Lock.Lock, holdfast.WithWait(150*time.Millisecond))
