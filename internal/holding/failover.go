@@ -217,6 +217,12 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 			others = append(others, h)
 		}
 	}
+	// A server that cannot be identified gets here at every poll. Restoring leases each time
+	// would undo a test's FastForward of miniredis, so that waits for a symptom.
+	op := recentHold.verifyOp
+	if !all && !c.Backend.Confirmer.HasEpochs() {
+		op = func(h recentHold) script.Op { return h.renewOp(time.Millisecond) }
+	}
 	sampleMissing := true
 	handle := func(h recentHold, reply script.Reply) {
 		all = h.endIfNotHeld(reply) || all
@@ -226,7 +232,7 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 	}
 	verify := func(holds []recentHold) (done bool) {
 		for batch := range slices.Chunk(holds, verifyBatchSize) {
-			if !execEach(c, batch, recentHold.verifyOp, handle) {
+			if !execEach(c, batch, op, handle) {
 				return false
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -30,6 +31,9 @@ type markerSearch struct {
 	topology *Topology
 	keyOf    func(name string) string
 	single   string // the key, except on a cluster
+	// shared means that all clients of a node must use the same marker, because each has its
+	// own grace period. They repeat the search, in case resharding has brought an earlier name.
+	shared bool
 }
 
 func newMarkerSearch(t *Topology, c *Confirmation) markerSearch {
@@ -40,7 +44,7 @@ func newMarkerSearch(t *Topology, c *Confirmation) markerSearch {
 	case c.Grace > 0:
 		keyOf = func(name string) string { return mapUnexpected(c.Key, name+EpochSuffix) }
 	}
-	return markerSearch{t, keyOf, keyOf(MarkerName)}
+	return markerSearch{t, keyOf, keyOf(MarkerName), c.Grace > 0}
 }
 
 // mapUnexpected maps the name of a marker that the application has not asked for. It leaves
@@ -62,6 +66,7 @@ type markerChoice struct {
 type numberedMarker struct {
 	number int64
 	key    string
+	found  time.Time
 }
 
 // errNoMarker has the class Refused.
@@ -71,27 +76,27 @@ var errNoMarker error = replyError("the name mapper puts no marker key on the lo
 const markerAdvice = "it must add no hash tag to names that start with " + MarkerName
 
 // keyOn returns the key of the marker on node. On a cluster, that is the first of a series of
-// names that is on the node, so clients usually share it. Any marker on the node is valid.
+// names that is on the node, so clients usually share it. For a recovery delay, any marker on
+// the node is valid.
 func (m *markerSearch) keyOn(node *redis.Client, choice *markerChoice) (_ string, err error) {
 	if m.topology.nodes == nil {
 		return m.single, nil
 	}
 	defer Recover(&err) // also from the name mapper
 	first := choice.first.Load()
-	if used := choice.inUse.Load(); used != nil && used.number >= first {
+	if used := choice.inUse.Load(); used != nil && used.number >= first && (!m.shared || time.Since(used.found) < witnessLife) {
 		if owner, _ := m.topology.nodeOf(used.key); owner == node {
 			return used.key, nil
 		}
 	}
-	names := int64(ClusterMarkers)
-	if m.shareASlot() {
-		names = 1
-	}
-	for number := first; number < first+names; number++ {
+	for number := first; number < first+ClusterMarkers; number++ {
+		if number == first+maxNamesInOneSlot && m.shareASlot() {
+			break
+		}
 		key := m.keyOf(ClusterMarkerName(number))
 		switch owner, err := m.topology.nodeOf(key); {
 		case owner == node:
-			choice.inUse.Store(&numberedMarker{number, key})
+			choice.inUse.Store(&numberedMarker{number, key, time.Now()})
 			return key, nil
 		case err != nil && !strings.Contains(err.Error(), masterNotOnline): // which concerns another node
 			return "", err
@@ -100,11 +105,14 @@ func (m *markerSearch) keyOn(node *redis.Client, choice *markerChoice) (_ string
 	return "", errNoMarker
 }
 
-// shareASlot reports whether the name mapper gives all markers the same hash tag. It compares
-// many, because a mapper may choose among a few tags.
+// maxNamesInOneSlot is how many consecutive names must have the same hash tag before all are
+// taken to have it. A mapper may choose among a few tags.
+const maxNamesInOneSlot = 32
+
+// shareASlot reports whether the name mapper gives all markers the same hash tag.
 func (m *markerSearch) shareASlot() bool {
 	tagOf := func(number int64) string { return tagOrKey(m.keyOf(ClusterMarkerName(number))) }
-	for number := range int64(32) {
+	for number := range int64(maxNamesInOneSlot) {
 		if tagOf(number) != tagOf(number+1) {
 			return false
 		}

@@ -3,6 +3,7 @@ package script
 import (
 	"context"
 	"slices"
+	"sync"
 )
 
 // A go-redis hook has separate functions for single commands and for pipelines. If it
@@ -38,6 +39,21 @@ func (t *Topology) checkPipelines(to processor, key string) error {
 		t.pipelines.Store(pipelinesUnsafe)
 	}
 	return nil
+}
+
+// prepareChecks is checkPipelines for the first acquire, which its check makes a pipeline.
+// Meanwhile it sends HELLO, so that the check goes through no proxy that this reveals.
+func (t *Topology) prepareChecks(to processor, key string) error {
+	if t.pipelines.Load() != pipelinesUnchecked {
+		return nil
+	}
+	// A dedicated connection may be the only one that the pool has.
+	if _, dedicated := to.(checkedConn); t.nodes == nil && !dedicated {
+		var hello sync.WaitGroup
+		hello.Go(func() { _ = Recovered(t.DetectMode) }) // the acquire reports any error
+		defer hello.Wait()
+	}
+	return t.checkPipelines(to, key)
 }
 
 // MayPipeline reports whether scripts that bypass the Sender may be pipelined. Until that

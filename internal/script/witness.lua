@@ -6,10 +6,10 @@
 --            other fields, which are times in ms: "until" is the end of the longest delay,
 --            and "due" the latest failure to start the marker.
 --          with a grace period, the epoch marker, a hash with a TTL:
---            "epoch" -> "<name> <replication ID> <run ID> <user> <pause>". user is the
---            only client that has seen it, or *. pause is 0 before a grace period, "over"
---            after it, and otherwise its length in ms. It lasts while the TTL exceeds twice
---            ARGV[5].
+--            "epoch" -> "<name> <replication ID> <run ID> <flushes> <user> <pause>". flushes
+--            counts the server's flushes before the epoch. user is the only client that has
+--            seen it, or *. pause is 0 before a grace period, "over" after it, and otherwise
+--            its length in ms. It lasts while the TTL exceeds twice ARGV[5].
 --          with acknowledgements, either one also has "write" -> 1.
 --          otherwise a key of any type, which need not exist; the command is routed by it
 -- ARGV[1]  replicas that must acknowledge
@@ -20,7 +20,8 @@
 -- ARGV[6]  the client's token
 -- ARGV[7]  a name for a new epoch
 -- ARGV[8]  the field "epoch" as the client last saw it, or empty
--- ARGV[9]  "old" if that marker may have expired, "idle" if the client holds no lock
+-- ARGV[9]  contains "old" if that marker may have expired, and "idle" if the client relies
+--          on no hold
 -- Reply    {1, ID, promoted, now, age, epoch, grace, policy, evicted, evicting}
 --          ID        the replication ID, or empty if INFO does not show it
 --          promoted  1 if the server has been a replica
@@ -108,33 +109,38 @@ end
 
 -- Updates the epoch marker. Returns its field, and what is left of the grace period.
 local function updateEpoch()
-  local life, token, knownState = tonumber(ARGV[5]), ARGV[6], ARGV[9]
-  local format, shortID = '^(%w+) (%x+) (%x+) (%S+) (%w+)$', string.sub(id, 1, 12)
+  local life, token, old, idle = tonumber(ARGV[5]), ARGV[6], has(ARGV[9], 'old'), has(ARGV[9], 'idle')
+  local format, shortID = '^(%w+) (%x+) (%x+) (%d+) (%S+) (%w+)$', string.sub(id, 1, 12)
   local stored, storedTTL = redis.call('HGET', marker, 'epoch'), redis.call('PTTL', marker)
-  local name, markedID, run, user, pause = string.match(stored or '', format)
-  local knownName, knownID, knownRun, knownUser = string.match(ARGV[8], format)
+  local name, markedID, run, flushes, user, pause = string.match(stored or '', format)
+  local knownName, knownID, knownRun, knownFlushes, knownUser = string.match(ARGV[8], format)
   local ttl, mayHaveLost = storedTTL, false
   if markedID ~= shortID or knownName and knownName ~= name then
-    local server = info('server')
+    local server, calls = info('server'), info('commandstats')
     local thisRun = string.match(server, 'run_id:(' .. string.rep('%x', 12) .. ')')
     if not thisRun then return '', 0 end
-    local young = 1000 * number(server, 'uptime_in_seconds') < life
-    -- Resharding brings markers and clients from nodes that this one has not replaced.
+    -- Resharding brings markers and clients from nodes that this one has not replaced. The
+    -- commands are those of a migration by key, and of the atomic ones of Valkey and Redis.
+    local imported = has(server, '_mode:cluster') and
+      (has(calls, '_restore-asking:') or has(calls, '|syncslots:') or has(calls, '|migration:'))
     local function isPredecessor(otherID, otherRun)
-      return young or otherRun == thisRun or not has(server, '_mode:cluster') or has(replication, 'master_replid2:' .. otherID)
+      return not imported or otherRun == thisRun or has(replication, 'master_replid2:' .. otherID)
     end
     -- A master also changes its ID when it gets its first replica, or has had none for long.
     -- Its epoch then continues.
     if markedID ~= shortID and (run ~= thisRun or promoted) then
       mayHaveLost = name and isPredecessor(markedID, run)
-      name, run, user, pause, ttl = ARGV[7], thisRun, user or token, '0', 2 * life
+      name, run, flushes, user, pause, ttl = ARGV[7], thisRun, 0, user or token, '0', 2 * life
+      for n in string.gmatch(calls, 'cmdstat_flush%a+:calls=(%d+)') do flushes = flushes + n end
     end
     if not mayHaveLost and knownName and knownName ~= name and isPredecessor(knownID, knownRun) then
       -- Tests flush the database between cases, and its only user knows that this lost no
       -- lock. A full cache may evict the marker again and again.
-      local harmless = knownID == shortID and (knownState == 'idle' and knownUser == token or
-        number(info('stats'), 'evicted_keys') > 0 and not has(info('commandstats'), 'cmdstat_flush'))
-      mayHaveLost = not harmless and (knownState ~= 'old' or young and knownRun ~= thisRun)
+      local harmless = knownID == shortID and (idle and knownUser == token or
+        tostring(flushes) == knownFlushes and number(info('stats'), 'evicted_keys') > 0)
+      -- The uptime includes loading, so it cannot show a holder that a restart is over.
+      local restarted = knownRun ~= thisRun and (not idle or 1000 * number(server, 'uptime_in_seconds') < life)
+      mayHaveLost = not harmless and (not old or restarted)
     end
   end
   if ttl < life then ttl = 2 * life end
@@ -142,7 +148,7 @@ local function updateEpoch()
   -- If the server's clock jumps back, the TTL grows. That must not start or prolong a pause.
   ttl = math.min(ttl, 2 * life + (tonumber(pause) or 0))
   if pause ~= '0' and ttl <= 2 * life then pause = 'over' end
-  local value = table.concat({name, shortID, run, user == token and user or '*', pause}, ' ')
+  local value = table.concat({name, shortID, run, flushes, user == token and user or '*', pause}, ' ')
   -- If an ACL forbids a TTL, fail before creating the key.
   if storedTTL == -2 then redis.call('PEXPIRE', marker, life) end
   if value ~= stored then redis.call('HSET', marker, 'epoch', value) end
@@ -151,7 +157,7 @@ local function updateEpoch()
 end
 
 -- Returns the last three values of the reply. Locks are in danger if the memory is nearly
--- full, and the policy prefers them: for their short TTLs, or because few keys have one.
+-- full, and the policy has little else to evict or prefers them.
 local function readMemory()
   local memory = info('memory')
   local policy, limit = string.match(memory, '\nmaxmemory_policy:(%S+)'), number(memory, 'maxmemory')
@@ -159,11 +165,15 @@ local function readMemory()
   local evicted = number(info('stats'), 'evicted_keys')
   local used = number(memory, 'used_memory') - number(memory, 'mem_not_counted_for_evict')
   if used < 0.95 * limit or not has(policy, 'volatile') then return policy, evicted, 0 end
-  local keys, expiring = 0, 0
-  for all, withTTL in string.gmatch(info('keyspace'), 'keys=(%d+),expires=(%d+)') do
-    keys, expiring = keys + all, expiring + withTTL
+  local keys, expiring, totalTTL = 0, 0, 0
+  for all, withTTL, averageTTL in string.gmatch(info('keyspace'), 'keys=(%d+),expires=(%d+),avg_ttl=(%d+)') do
+    keys, expiring, totalTTL = keys + all, expiring + withTTL, totalTTL + withTTL * averageTTL
   end
-  return policy, evicted, (policy == 'volatile-ttl' or expiring < 1000 and expiring < keys) and 1 or 0
+  -- Redis does not tell how large the keys are. A few hundred with a TTL may be a cache of
+  -- large entries, unless they are a small share. One without may be a huge queue.
+  local littleElse = expiring < 1000 and 10 * expiring < keys or expiring < 100 and expiring < keys
+  local prefersLocks = policy == 'volatile-ttl' and totalTTL > 20000 * expiring -- the default lease, before a renewal
+  return policy, evicted, (littleElse or prefersLocks) and 1 or 0
 end
 
 local age, epoch, graceLeft, policy, evicted, evicting = 0, '', 0, '', 0, 0

@@ -340,3 +340,15 @@ func TestAProbeWithinOneHashTagDoesNotApplyToAnother(t *testing.T) {
 		wantCorrectRouting(z.Env, client, observer, []string{"{1}:a", "{2}:a"})
 	})
 }
+
+// A marker would be on one shard, and a frozen shard would then delay the locks on the others.
+func TestAFirstAcquireWritesNoMarkerThroughTwemproxy(t *testing.T) {
+	t.Parallel()
+	z, shard := &fixture.Env{T: t}, redistest.Start(t)
+	rdb := redistest.NewTwemproxyClient(redistest.StartTwemproxy(t, "{}", shard))
+	defer rdb.Close()
+	z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders")))
+	if shard.Do(z.Ctx(), "EXISTS", fixture.EpochKey).Val() != int64(0) {
+		t.Error("got an epoch marker, want none")
+	}
+}

@@ -42,6 +42,7 @@ func TestHarmlessEventsStartNoGracePeriod(t *testing.T) {
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.NewOn(t, startWithDebug(t))
+			z.Exec("FLUSHALL") // which stays in the server's statistics
 			clients := z.Clients(2)
 			for range 2 {
 				for _, c := range clients {
@@ -81,10 +82,11 @@ func TestAClockThatJumpsBackDoesNotProlongOrRepeatAGracePeriod(t *testing.T) {
 }
 
 // The only user of a database knows whether a flush has lost a lock.
-func TestAFlushPausesASoleClientOnlyIfItHasHolds(t *testing.T) {
+func TestAFlushPausesASoleClientOnlyIfItReliesOnAHold(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		for range 3 {
 			wantNoGrace(z, z.Client)
+			z.MustLock(z.Client.RLock("left to expire"), holdfast.WithLease(time.Minute))
 			z.Exec("FLUSHALL")
 		}
 		first := z.MustLock(z.Lock)
@@ -176,7 +178,7 @@ func TestALockTakesTwoRoundTripsAndFewWitnesses(t *testing.T) {
 		rdb := z.Dial(z.Server.Addr())
 		z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil)
 		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
-			if cmds[0].Name() != "hello" {
+			if name := cmds[0].Name(); name != "hello" && name != "client" { // these are concurrent
 				trips.Add(1)
 			}
 			return send()
@@ -200,32 +202,20 @@ func TestALockTakesTwoRoundTripsAndFewWitnesses(t *testing.T) {
 	})
 }
 
-// The replaced master keeps its connections and redirects the acquire, so nothing but that
-// redirect shows the failover to a client that has just checked the marker.
-func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
+// The restart took longer than a marker lives, as with a large snapshot. The holder's lease is
+// longer still.
+func TestAHolderStartsAGracePeriodAfterASlowRestart(t *testing.T) {
 	t.Parallel()
-	z := fixture.NewCluster(t, 3, 1)
-	master := z.Nodes.MasterOf("orders")
-	rdb := z.Nodes.Client(t)
-	client := z.NewClient(rdb, holdfast.WithFailoverGrace(time.Hour))
-	z.MustUnlock(z.MustLock(client.RLock("orders")))
-	z.AwaitReplica(master)
-	replica := z.Nodes.ReplicasOf(master)[0]
-	z.ExecOn(replica, "CLUSTER", "FAILOVER")
-	redistest.Eventually(t, fixture.Timeout, "a lock meets the grace period", func() bool {
-		promoted := strings.Contains(replica.Do(z.Ctx(), "INFO", "replication").String(), "role:master")
-		h, err := client.RLock("orders").Lock(z.Ctx(), fixture.SingleAttempt)
-		if err == nil && promoted {
-			t.Error("got a lock after the promotion, want a grace period")
-		}
-		if err == nil {
-			_ = h.Unlock(z.Ctx())
-		}
-		return err != nil && strings.Contains(err.Error(), "grace period")
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchoverWith(t)
+		first := s.MustLock(s.newProcess().RLock("orders"), holdfast.WithLease(time.Hour))
+		lost := first.Done()
+		s.WantError("refusing connections", s.Proxy.Refuse(true), nil)
+		s.Proxy.KillAll()
+		restart(s.Env)
+		time.Sleep(90 * time.Second)
+		s.WantError("accepting connections", s.Proxy.Refuse(false), nil)
+		s.Await(fixture.Grace, "the hold is lost", lost)
+		wantGrace(s.Env, first, s.DirectClient().RLock("orders").Lock)
 	})
-	for _, name := range fixture.NumberedNames("job:%d", 20) {
-		if owner := z.Nodes.MasterOf(name); owner != master && owner != replica {
-			z.MustUnlock(z.MustLock(client.RLock(name), fixture.SingleAttempt))
-		}
-	}
 }

@@ -33,3 +33,17 @@ func TestAVerificationRestoresALostExtension(t *testing.T) {
 		s.MustUnlock(s.MustLock(rival, fixture.SingleAttempt))
 	})
 }
+
+// miniredis cannot be identified, so its holds are verified twice a second. That must not undo a
+// test's FastForward.
+func TestARoutineVerificationRestoresNothing(t *testing.T) {
+	t.Parallel()
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		v.MustLock(v.NewLink(), holdfast.WithLease(time.Minute))
+		v.Server.FastForward(50 * time.Second)
+		time.Sleep(2 * time.Second)
+		if keys := v.Server.Keys(); len(keys) != 1 || v.Server.TTL(keys[0]) > 10*time.Second {
+			v.Errorf("got the keys %q, want one lock with a TTL of at most 10s", keys)
+		}
+	})
+}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// fillMemory writes 30 MB in entries with and without a TTL, and leaves 4% of maxmemory free.
+// fillMemory writes 30 MB in entries with and without a TTL, and calls limitMemory.
 func fillMemory(z *fixture.Env, policy string, permanent, expiring int) {
 	z.Helper()
 	const fill = `local value = string.rep('x', 30000000 / (ARGV[1] + ARGV[2]))
@@ -22,6 +22,12 @@ for i = 1, ARGV[1] do redis.call('SET', 'data:' .. i, value) end
 for i = 1, ARGV[2] do redis.call('SET', 'cache:' .. i, value, 'EX', 3600) end
 return 1`
 	z.Exec("EVAL", fill, 0, permanent, expiring)
+	limitMemory(z, policy)
+}
+
+// limitMemory leaves 4% of maxmemory free.
+func limitMemory(z *fixture.Env, policy string) {
+	z.Helper()
 	used, err := strconv.Atoi(z.RDB.InfoMap(z.Ctx(), "memory").Item("Memory", "used_memory"))
 	z.WantError("INFO", err, nil)
 	z.Exec("CONFIG", "SET", "maxmemory-policy", policy)
@@ -36,15 +42,20 @@ func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
 		refuses             bool
 	}{
 		{"volatile-lru", 3000, 100, true},
+		{"volatile-lru", 1, 20, true},
 		{"volatile-ttl", 0, 3000, true},
+		{"volatile-lru", 1, 500, false},
 		{"volatile-lru", 100, 3000, false},
-		{"volatile-lru", 0, 300, false},
+		{"volatile-lru", 0, 50, false},
 		{"allkeys-lru", 300, 0, false},
 		{"noeviction", 3000, 0, false},
 	} {
 		redistest.RunVirtual(t, fmt.Sprint(c.policy, "/", c.permanent, "/", c.expiring), func(t *testing.T) {
 			z := fixture.New(t)
 			fillMemory(z, c.policy, c.permanent, c.expiring)
+			redistest.AwaitServer(t, "Redis has estimated the TTLs", func() bool {
+				return c.expiring == 0 || !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
+			})
 			h, err := z.Lock.Lock(z.Ctx())
 			if c.refuses {
 				z.WantRefusal("Lock", err, "OOM", c.policy, "noeviction")
@@ -53,6 +64,18 @@ func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The policy prefers the cache's entries, which expire sooner than a lock.
+func TestACacheOfShortLivedEntriesKeepsGrantingLocks(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("EVAL", "for i = 1, 3000 do redis.call('SET', 'page:' .. i, string.rep('x', 10000), 'EX', 10) end return 1", 0)
+		limitMemory(z, "volatile-ttl")
+		redistest.AwaitServer(z.T, "Redis has estimated the TTLs", func() bool {
+			return !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
+		})
+		z.MustUnlock(z.MustLock(z.Lock))
+	})
 }
 
 // The refusal is permanent, like Redis's own, and leaves no lock. It spares a holder and the

@@ -1,0 +1,91 @@
+package replication
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// endlessGrace makes a single attempt fail if it meets a grace period, however slow the machine.
+var endlessGrace = holdfast.WithFailoverGrace(time.Hour)
+
+// nameOn returns a lock name whose slot is on node.
+func nameOn(z *fixture.Cluster, node *redistest.Server) string {
+	for i := 0; ; i++ {
+		if name := fmt.Sprint("job:", i); z.Nodes.MasterOf(name) == node {
+			return name
+		}
+	}
+}
+
+// The replaced master keeps its connections and redirects the acquire, so nothing but that
+// redirect shows the failover to a client that has just checked the marker.
+func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 3, 1)
+	master, client := z.Nodes.MasterOf("orders"), z.Connect(endlessGrace)
+	z.MustUnlock(z.MustLock(client.RLock("orders")))
+	z.AwaitReplica(master)
+	replica := z.Nodes.ReplicasOf(master)[0]
+	z.ExecOn(replica, "CLUSTER", "FAILOVER")
+	redistest.Eventually(t, fixture.Timeout, "a lock meets the grace period", func() bool {
+		promoted := strings.Contains(replica.Do(z.Ctx(), "INFO", "replication").String(), "role:master")
+		h, err := client.RLock("orders").Lock(z.Ctx(), fixture.SingleAttempt)
+		if err == nil && promoted {
+			t.Error("got a lock after the promotion, want a grace period")
+		}
+		if err == nil {
+			_ = h.Unlock(z.Ctx())
+		}
+		return err != nil && strings.Contains(err.Error(), "grace period")
+	})
+	for _, name := range fixture.NumberedNames("job:%d", 20) {
+		if owner := z.Nodes.MasterOf(name); owner != master && owner != replica {
+			z.MustUnlock(z.MustLock(client.RLock(name), fixture.SingleAttempt))
+		}
+	}
+}
+
+// The first marker moves to a node that has just started, as in scaling out. That pauses neither
+// node. A client that used the target's own marker changes to the one that new clients choose, so
+// that they share its grace period.
+func TestReshardingStartsNoGracePeriodAndLeavesOneMarkerInUse(t *testing.T) {
+	t.Parallel()
+	const first = "holdfast_recovery:0:epoch"
+	z := fixture.NewCluster(t, 2, 0)
+	source, target := z.Nodes.MasterOf(first), z.Nodes.Nodes[0]
+	if target == source {
+		target = z.Nodes.Nodes[1]
+	}
+	rdb, names := z.Nodes.Client(t), []string{nameOn(z, source), nameOn(z, target)}
+	client := z.NewClient(rdb, endlessGrace)
+	useBoth := func(c *holdfast.Client) {
+		t.Helper()
+		for _, name := range names {
+			z.MustUnlock(z.MustLock(c.RLock(name), holdfast.WithWait(5*time.Second)))
+		}
+	}
+	useBoth(client)
+	slot := keys.Slot(first)
+	z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), slot, source, target), nil)
+	z.WantError("MoveKeys", z.Nodes.MoveKeys(z.Ctx(), source, target, first), nil)
+	useBoth(client)
+	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), slot, source, target), nil)
+	z.Nodes.AwaitOwner(t, slot, target)
+	useBoth(z.Connect(endlessGrace))
+
+	z.ExecOn(target, "DEL", first)
+	redistest.Eventually(t, fixture.Timeout, "the first client uses the marker that has moved", func() bool {
+		rdb.ReloadState(z.Ctx())
+		if h, err := client.RLock(names[1]).Lock(z.Ctx(), fixture.SingleAttempt); err == nil {
+			z.MustUnlock(h)
+		}
+		return target.Do(z.Ctx(), "EXISTS", first).Val() == int64(1)
+	})
+}
