@@ -15,22 +15,25 @@ import (
 // witness.lua has the rule, which cannot foresee a server that fills up and empties again
 // between two readings.
 type memoryReading struct {
-	policy   string // empty if the server evicts nothing
-	evicted  int64
-	evicting bool      // it is about to evict locks
-	sent     time.Time // of the witness
+	policy  string // empty if the server evicts nothing
+	evicted int64
+	// endangered is the TTL below which it is about to evict locks. It is negative if that
+	// applies to all.
+	endangered time.Duration
+	sent       time.Time // of the witness
 }
 
 // isDue reports whether the next witness should replace m, which may be nil. With a
 // Confirmation, that spares most batches the cost of INFO.
 func (m *memoryReading) isDue() bool { return m == nil || time.Since(m.sent) >= witnessLife/2 }
 
-// refusal returns an error if the server is about to evict locks. m may be nil.
-func (m *memoryReading) refusal() error {
-	if m == nil || !m.evicting {
-		return nil
-	}
-	return evictionError(m.policy)
+// usualLease stands for the leases of a client's holds, which the witness does not know.
+const usualLease = 30 * time.Second
+
+// endangers reports whether the server is about to evict a lock with the given lease, of which
+// two thirds are left before a renewal. m may be nil.
+func (m *memoryReading) endangers(lease time.Duration) bool {
+	return m != nil && (m.endangered < 0 || lease/3*2 < m.endangered)
 }
 
 // An evictionError names the policy of a server that would evict a lock. Like Redis's own
@@ -51,7 +54,7 @@ func WouldBeEvicted(err error) bool { return errors.As(err, new(evictionError)) 
 // EvictionPolicy returns the policy of the server of key if eviction may have deleted the
 // key, as far as the latest witness has shown. Otherwise it returns "".
 func (f *Confirmer) EvictionPolicy(key string) string {
-	if m := f.stateOf(f.topology.ServerOf(key)).memory.Load(); m != nil && (m.evicted > 0 || m.evicting) {
+	if m := f.stateOf(f.topology.ServerOf(key)).memory.Load(); m != nil && (m.evicted > 0 || m.endangers(0)) {
 		return m.policy
 	}
 	return ""

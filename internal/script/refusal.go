@@ -19,15 +19,18 @@ const (
 )
 
 // A refusal has the reasons for which a server grants no new locks. Each may be nil.
-type refusal struct{ delay, grace, eviction error }
+type refusal struct {
+	delay, grace error
+	eviction     *memoryReading
+}
 
 // of returns why a success of op must not be trusted, or nil.
 func (r *refusal) of(op *Op) error {
 	switch {
 	case r.delay != nil && op.trust == trustGrant:
 		return r.delay
-	case r.eviction != nil && op.Heeds&HeedsEviction != 0:
-		return r.eviction
+	case op.Heeds&HeedsEviction != 0 && r.eviction.endangers(op.Lease):
+		return evictionError(r.eviction.policy)
 	case op.Heeds&HeedsGrace != 0:
 		return r.grace
 	}
@@ -48,7 +51,9 @@ func (p *primaryState) refusalAfter(s *sighting) (r refusal) {
 	if s != nil && s.grace.lasts() {
 		r.grace = s.grace
 	}
-	r.eviction = p.memory.Load().refusal()
+	if m := p.memory.Load(); m.endangers(0) {
+		r.eviction = m
+	}
 	return r
 }
 
@@ -107,7 +112,7 @@ func (p *primaryState) endRecovery() {
 
 // mayRefuse reports whether the server is expected to refuse new locks.
 func (p *primaryState) mayRefuse() bool {
-	return p.recovery.Load().lasts() || p.memory.Load().refusal() != nil
+	return p.recovery.Load().lasts() || p.memory.Load().endangers(0)
 }
 
 // LatestRecovery returns the latest recovery delay or grace period of the server of key, or nil.

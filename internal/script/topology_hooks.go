@@ -48,7 +48,7 @@ func (t *Topology) prepareChecks(to processor, key string) error {
 		return nil
 	}
 	// A dedicated connection may be the only one that the pool has.
-	if _, dedicated := to.(checkedConn); t.nodes == nil && !dedicated {
+	if _, dedicated := to.(checkedConn); t.nodes == nil && !dedicated && !t.greeted.Swap(true) {
 		var hello sync.WaitGroup
 		hello.Go(func() { _ = Recovered(t.DetectMode) }) // the acquire reports any error
 		defer hello.Wait()

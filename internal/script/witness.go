@@ -36,9 +36,10 @@ type Witness struct {
 type witnessRole uint8
 
 const (
-	identifies witnessRole = iota // nothing, because the key is no marker
-	marksEpoch                    // it maintains the epoch marker
-	confirms                      // it carries out the whole Confirmation
+	identifies    witnessRole = iota // nothing, because the key is no marker
+	marksEpoch                       // it maintains the epoch marker
+	verifiesHolds                    // likewise, for a client with holds on the server
+	confirms                         // it carries out the whole Confirmation
 )
 
 func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
@@ -53,7 +54,7 @@ func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
 	var newName, known, knownState string
 	if role != identifies && f.Grace > 0 {
 		grace, newName, w.churn = f.Grace, rand.Text()[:8], f.churn(p)
-		known, knownState = f.knownEpoch(p.marker)
+		known, knownState = f.knownEpoch(p, role)
 	}
 	w.Op = Op{Script: WitnessScript, Keys: []string{p.marker}, Args: []any{
 		acks, Milliseconds(delay), Milliseconds(grace), memory,
@@ -101,7 +102,7 @@ func parseReading(reply Reply) (r reading, err error) {
 		id: text(1), promoted: number(2) == 1,
 		at: time.UnixMicro(number(3)), age: time.Duration(number(4)) * time.Millisecond,
 		epoch: text(5), grace: time.Duration(number(6)) * time.Millisecond,
-		memory: memoryReading{policy: text(7), evicted: number(8), evicting: number(9) == 1},
+		memory: memoryReading{policy: text(7), evicted: number(8), endangered: time.Duration(number(9)) * time.Millisecond},
 	}
 	if !valid {
 		return reading{}, reply.Unexpected()
@@ -141,10 +142,12 @@ func (w *Witness) record(reply Reply) (r reading, refused refusal, err error) {
 
 // Witness returns a witness for the server of key, which the caller sends by itself. It uses
 // the epoch marker only if the client has done so before, so that a client that acquires no
-// locks needs no permission to write it.
-func (f *Confirmer) Witness(key string) *Witness {
+// locks needs no permission to write it. hasHolds is whether the client has holds there.
+func (f *Confirmer) Witness(key string, hasHolds bool) *Witness {
 	if f.HasEpochs() {
-		if p, _ := f.gracedPrimary(f.topology.rdb, key); p != nil {
+		if p, _ := f.gracedPrimary(f.topology.rdb, key); p != nil && hasHolds {
+			return f.newWitness(p, verifiesHolds)
+		} else if p != nil {
 			return f.newWitness(p, marksEpoch)
 		}
 	}
@@ -163,11 +166,11 @@ type Identity struct {
 // Identify records the reply to w.Op, and returns what it shows.
 func (w *Witness) Identify(reply Reply) Identity {
 	r, _, err := w.record(reply)
-	if w.role == marksEpoch && err == nil && r.epoch == "" {
+	if w.role != identifies && err == nil && r.epoch == "" {
 		w.server.doWithoutMarker()
 	}
 	version, _, _ := strings.Cut(r.epoch, " ")
-	if m := w.server.memory.Load(); m != nil && m.evicting {
+	if m := w.server.memory.Load(); m.endangers(usualLease) {
 		version += fmt.Sprint(" ", m.evicted)
 	}
 	return Identity{ID: r.id, Promoted: r.promoted, Version: version}

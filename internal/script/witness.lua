@@ -20,9 +20,9 @@
 -- ARGV[6]  the client's token
 -- ARGV[7]  a name for a new epoch
 -- ARGV[8]  the field "epoch" as the client last saw it, or empty
--- ARGV[9]  contains "old" if that marker may have expired, and "idle" if the client relies
---          on no hold
--- Reply    {1, ID, promoted, now, age, epoch, grace, policy, evicted, evicting}
+-- ARGV[9]  "old" if that marker may have expired, "old holder" if the client also relies on
+--          a hold on this server, "idle" if it is not old and relies on no hold, or empty
+-- Reply    {1, ID, promoted, now, age, epoch, grace, policy, evicted, endangered}
 --          ID        the replication ID, or empty if INFO does not show it
 --          promoted  1 if the server has been a replica
 --          now       server time in microseconds, if ARGV[1] or ARGV[2] is not 0
@@ -31,7 +31,8 @@
 --          grace     what is left of the grace period, ms
 --          policy    maxmemory-policy, or empty if it was not read or evicts nothing
 --          evicted   how many keys the server has evicted
---          evicting  1 if it is about to evict locks
+--          endangered  locks with a shorter TTL in ms are about to be evicted; 0 is none,
+--                    and -1 is all
 --          READONLY or NOREPLICAS if the server accepts no writes, and so cannot verify holds
 -- Idempotent: a marker starts once for each replication ID, and an epoch has at most one
 -- grace period, which counts from the start of the epoch.
@@ -109,7 +110,7 @@ end
 
 -- Updates the epoch marker. Returns its field, and what is left of the grace period.
 local function updateEpoch()
-  local life, token, old, idle = tonumber(ARGV[5]), ARGV[6], has(ARGV[9], 'old'), has(ARGV[9], 'idle')
+  local life, token, state = tonumber(ARGV[5]), ARGV[6], ARGV[9]
   local format, shortID = '^(%w+) (%x+) (%x+) (%d+) (%S+) (%w+)$', string.sub(id, 1, 12)
   local stored, storedTTL = redis.call('HGET', marker, 'epoch'), redis.call('PTTL', marker)
   local name, markedID, run, flushes, user, pause = string.match(stored or '', format)
@@ -136,11 +137,11 @@ local function updateEpoch()
     if not mayHaveLost and knownName and knownName ~= name and isPredecessor(knownID, knownRun) then
       -- Tests flush the database between cases, and its only user knows that this lost no
       -- lock. A full cache may evict the marker again and again.
-      local harmless = knownID == shortID and (idle and knownUser == token or
+      local harmless = knownID == shortID and (state == 'idle' and knownUser == token or
         tostring(flushes) == knownFlushes and number(info('stats'), 'evicted_keys') > 0)
       -- The uptime includes loading, so it cannot show a holder that a restart is over.
-      local restarted = knownRun ~= thisRun and (not idle or 1000 * number(server, 'uptime_in_seconds') < life)
-      mayHaveLost = not harmless and (not old or restarted)
+      local restarted = knownRun ~= thisRun and (state == 'old holder' or 1000 * number(server, 'uptime_in_seconds') < life)
+      mayHaveLost = not harmless and (not has(state, 'old') or restarted)
     end
   end
   if ttl < life then ttl = 2 * life end
@@ -171,16 +172,15 @@ local function readMemory()
   end
   -- Redis does not tell how large the keys are. A few hundred with a TTL may be a cache of
   -- large entries, unless they are a small share. One without may be a huge queue.
-  local littleElse = expiring < 1000 and 10 * expiring < keys or expiring < 100 and expiring < keys
-  local prefersLocks = policy == 'volatile-ttl' and totalTTL > 20000 * expiring -- the default lease, before a renewal
-  return policy, evicted, (littleElse or prefersLocks) and 1 or 0
+  if expiring < 1000 and 10 * expiring < keys or expiring < 100 and expiring < keys then return policy, evicted, -1 end
+  return policy, evicted, policy == 'volatile-ttl' and math.floor(totalTTL / math.max(expiring, 1)) or 0
 end
 
-local age, epoch, graceLeft, policy, evicted, evicting = 0, '', 0, '', 0, 0
+local age, epoch, graceLeft, policy, evicted, endangered = 0, '', 0, '', 0, 0
 if delay > 0 then
   age = recoveryAge()
 elseif grace > 0 and id then
   epoch, graceLeft = updateEpoch()
 end
-if id and ARGV[4] == '1' then policy, evicted, evicting = readMemory() end
-return {1, id or '', promoted and 1 or 0, micros, age, epoch, graceLeft, policy, evicted, evicting}
+if id and ARGV[4] == '1' then policy, evicted, endangered = readMemory() end
+return {1, id or '', promoted and 1 or 0, micros, age, epoch, graceLeft, policy, evicted, endangered}
