@@ -22,8 +22,11 @@ for path in tests internal/redistest internal/faultproxy; do
 	rm -rf "$scratch/base/$path"
 	cp -R "$path" "$scratch/base/$path"
 done
-# The scenarios do not need these fixtures, which may use an API that the base lacks.
-rm "$scratch"/base/tests/internal/fixture/{conformance,grace}.go
+# The scenarios do not need the conformance suite, which may use an API that the base lacks.
+rm "$scratch/base/tests/internal/fixture/conformance.go"
+if ! grep -q WithFailoverGrace "$scratch/base/options.go"; then # any option without an effect will do
+	sed s/WithFailoverGrace/WithRecoveryDelay/ tests/internal/fixture/grace.go >"$scratch/base/tests/internal/fixture/grace.go"
+fi
 GOWORK=off "$go" -C "$scratch/base/tests" test -mod=mod -vet=off -c -o "$scratch/base.test" ./progress
 cd tests/progress
 "$go" test -vet=off -c -o "$scratch/new.test" .

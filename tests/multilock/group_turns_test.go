@@ -23,9 +23,9 @@ func TestContendersForOneGroupTakeTurns(t *testing.T) {
 		requests float64
 	}{
 		{"quorum", 16, groups.OpenQuorum, 11},
-		{"quorum", 64, groups.OpenQuorum, 11},
+		{"quorum", 64, groups.OpenQuorum, 13}, // its turns are so rare that each has witnesses
 		{"multi on each server", 16, onEachServer, 13},
-		{"multi on each server", 64, onEachServer, 13},
+		{"multi on each server", 64, onEachServer, 15},
 		{"multi on one server", 16, onOneServer, 6},
 		{"multi of a quorum lock", 16, func(p groups.Process) holdfast.Lock { return p[0].MultiLock(groups.OpenQuorum(p)) }, 11},
 	} {

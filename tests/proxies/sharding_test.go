@@ -283,8 +283,8 @@ func TestDirectConnectionsAreBatched(t *testing.T) {
 	}
 }
 
-// An ACL that lists whole lock names denies the key of the probe for proxies. Locks still
-// work, and the client repeats the probe at most once a minute.
+// An ACL that lists whole lock names denies the probe for proxies and the epoch marker. Locks
+// still work, and a client tries each at most once a minute.
 func TestLocksWorkIfTheACLDeniesTheProbe(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -296,7 +296,7 @@ func TestLocksWorkIfTheACLDeniesTheProbe(t *testing.T) {
 		if major, _ := z.Server.Version(); major < 7 { // ForceUnlock cannot test for the permission first
 			entries = slices.DeleteFunc(entries, func(e any) bool { return strings.Contains(fmt.Sprint(e), ":holdfast_value") })
 		}
-		if err != nil || len(entries) > 2 {
+		if err != nil || len(entries) > 4 { // of two clients
 			t.Errorf("got %d entries in ACL LOG, %v, want one a minute", len(entries), err)
 		}
 	})

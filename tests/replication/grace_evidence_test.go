@@ -92,6 +92,11 @@ func TestAFlushPausesASoleClientOnlyIfItReliesOnAHold(t *testing.T) {
 		first := z.MustLock(z.Lock)
 		z.Exec("FLUSHALL")
 		wantGrace(z, first, z.Lock.Lock)
+
+		polled := z.MustLock(z.Lock, holdfast.WithLease(time.Minute))
+		z.WantError("Err", polled.Err(), nil)
+		z.Exec("FLUSHALL")
+		wantGrace(z, polled, z.Lock.Lock)
 	})
 }
 

@@ -66,8 +66,8 @@ func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
 	}
 }
 
-// The policy prefers the cache's entries, which expire sooner than a lock.
-func TestACacheOfShortLivedEntriesKeepsGrantingLocks(t *testing.T) {
+// The policy prefers the cache's entries, which expire sooner than a lock with the default lease.
+func TestACacheOfShortLivedEntriesRefusesOnlyShorterLeases(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.Exec("EVAL", "for i = 1, 3000 do redis.call('SET', 'page:' .. i, string.rep('x', 10000), 'EX', 10) end return 1", 0)
 		limitMemory(z, "volatile-ttl")
@@ -75,6 +75,8 @@ func TestACacheOfShortLivedEntriesKeepsGrantingLocks(t *testing.T) {
 			return !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
 		})
 		z.MustUnlock(z.MustLock(z.Lock))
+		_, err := z.Lock.TryLock(z.Ctx(), 0, 5*time.Second)
+		z.WantRefusal("a lease of 5s", err, "would evict the lock")
 	})
 }
 
