@@ -32,9 +32,10 @@ type primaryState struct {
 	markerStart atomic.Int64
 	replaced    atomic.Bool
 
-	choice   markerChoice
-	sighting atomic.Pointer[sighting]
-	memory   atomic.Pointer[memoryReading]
+	choice     markerChoice
+	sighting   atomic.Pointer[sighting]
+	memory     atomic.Pointer[memoryReading]
+	witnessing atomic.Int32 // the batches in flight that have a witness; see Confirmer.current
 
 	// Results of sinceEpoch.
 	tried, checked atomic.Int64 // of the latest acquire, and the latest successful check
