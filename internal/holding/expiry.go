@@ -57,6 +57,7 @@ func (h *Hold) MarkInUse() {
 	if h.lifecycle.MarkInUse() {
 		h.logLoss()
 	}
+	o.countReliance()
 	// Rescheduling a renewal that is in flight would send it again.
 	if o.needsCheck() && !o.restoresSharedTTL() && !o.wantsRenewal(o.renewedAt.Add(o.renewalInterval())) {
 		o.schedule()

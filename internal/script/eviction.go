@@ -31,9 +31,10 @@ func (m *memoryReading) isDue() bool { return m == nil || time.Since(m.sent) >= 
 const usualLease = 30 * time.Second
 
 // endangers reports whether the server is about to evict a lock with the given lease, of which
-// two thirds are left before a renewal. m may be nil.
+// two thirds are left before a renewal. A long lease counts as a usual one, because it runs down
+// further if it is fixed. m may be nil.
 func (m *memoryReading) endangers(lease time.Duration) bool {
-	return m != nil && (m.endangered < 0 || lease/3*2 < m.endangered)
+	return m != nil && (m.endangered < 0 || min(lease, usualLease)/3*2 < m.endangered)
 }
 
 // An evictionError names the policy of a server that would evict a lock. Like Redis's own

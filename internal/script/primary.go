@@ -39,6 +39,7 @@ type primaryState struct {
 
 	// Results of sinceEpoch.
 	tried, checked atomic.Int64 // of the latest acquire, and the latest successful check
+	hadHolds       atomic.Int64 // of the latest attempt to verify holds
 	noMarkerUntil  atomic.Int64 // see doWithoutMarker
 }
 

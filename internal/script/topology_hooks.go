@@ -50,7 +50,7 @@ func (t *Topology) prepareChecks(to processor, key string) error {
 	// A dedicated connection may be the only one that the pool has.
 	if _, dedicated := to.(checkedConn); t.nodes == nil && !dedicated && !t.greeted.Swap(true) {
 		var hello sync.WaitGroup
-		hello.Go(func() { _ = Recovered(t.DetectMode) }) // the acquire reports any error
+		hello.Go(func() { t.greeted.Store(Recovered(t.DetectMode) == nil) }) // the acquire reports any error
 		defer hello.Wait()
 	}
 	return t.checkPipelines(to, key)

@@ -36,10 +36,9 @@ type Witness struct {
 type witnessRole uint8
 
 const (
-	identifies    witnessRole = iota // nothing, because the key is no marker
-	marksEpoch                       // it maintains the epoch marker
-	verifiesHolds                    // likewise, for a client with holds on the server
-	confirms                         // it carries out the whole Confirmation
+	identifies witnessRole = iota // nothing, because the key is no marker
+	marksEpoch                    // it maintains the epoch marker
+	confirms                      // it carries out the whole Confirmation
 )
 
 func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
@@ -54,7 +53,7 @@ func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
 	var newName, known, knownState string
 	if role != identifies && f.Grace > 0 {
 		grace, newName, w.churn = f.Grace, rand.Text()[:8], f.churn(p)
-		known, knownState = f.knownEpoch(p, role)
+		known, knownState = f.knownEpoch(p)
 	}
 	w.Op = Op{Script: WitnessScript, Keys: []string{p.marker}, Args: []any{
 		acks, Milliseconds(delay), Milliseconds(grace), memory,
@@ -145,9 +144,10 @@ func (w *Witness) record(reply Reply) (r reading, refused refusal, err error) {
 // locks needs no permission to write it. hasHolds is whether the client has holds there.
 func (f *Confirmer) Witness(key string, hasHolds bool) *Witness {
 	if f.HasEpochs() {
-		if p, _ := f.gracedPrimary(f.topology.rdb, key); p != nil && hasHolds {
-			return f.newWitness(p, verifiesHolds)
-		} else if p != nil {
+		if p, _ := f.gracedPrimary(f.topology.rdb, key); p != nil {
+			if hasHolds {
+				p.hadHolds.Store(sinceEpoch(time.Now()))
+			}
 			return f.newWitness(p, marksEpoch)
 		}
 	}

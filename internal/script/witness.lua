@@ -20,8 +20,9 @@
 -- ARGV[6]  the client's token
 -- ARGV[7]  a name for a new epoch
 -- ARGV[8]  the field "epoch" as the client last saw it, or empty
--- ARGV[9]  "old" if that marker may have expired, "old holder" if the client also relies on
---          a hold on this server, "idle" if it is not old and relies on no hold, or empty
+-- ARGV[9]  "old" if that marker may have expired or is another key, "old holder" if the client
+--          also relies on a hold on this server, "idle" if it is not old and relies on no
+--          hold, or empty
 -- Reply    {1, ID, promoted, now, age, epoch, grace, policy, evicted, endangered}
 --          ID        the replication ID, or empty if INFO does not show it
 --          promoted  1 if the server has been a replica

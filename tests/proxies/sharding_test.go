@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -351,4 +352,26 @@ func TestAFirstAcquireWritesNoMarkerThroughTwemproxy(t *testing.T) {
 	if shard.Do(z.Ctx(), "EXISTS", fixture.EpochKey).Val() != int64(0) {
 		t.Error("got an epoch marker, want none")
 	}
+}
+
+// The first call did not reach the proxy, and so learned nothing from its HELLO.
+func TestAnAcquireAfterAnOutageWritesNoMarkerThroughAProxy(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		proxy := redistest.ShardProxy{Servers: []*redistest.Server{z.Server}, Unknown: []string{"HELLO"}}
+		rdb := z.Dial(proxy.Start(z.T))
+		recovers := time.Now().Add(time.Second)
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if time.Now().After(recovers) {
+				return send()
+			}
+			for _, c := range cmds {
+				c.SetErr(io.EOF)
+			}
+			return io.EOF
+		}))
+		z.MustUnlock(z.MustLock(z.NewClient(rdb, fixture.WithoutClientInfo).RLock("orders")))
+		if z.Exists(fixture.EpochKey) {
+			z.Error("got an epoch marker, want none")
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -22,6 +23,18 @@ func nameOn(z *fixture.Cluster, node *redistest.Server) string {
 			return name
 		}
 	}
+}
+
+// firstMarker is the marker that clients prefer on its node.
+const firstMarker = "holdfast_recovery:0:epoch"
+
+// firstMarkerAndOtherNode returns the two nodes of a cluster.
+func firstMarkerAndOtherNode(z *fixture.Cluster) (withMarker, other *redistest.Server) {
+	a, b := z.Nodes.Nodes[0], z.Nodes.Nodes[1]
+	if z.Nodes.MasterOf(firstMarker) == a {
+		return a, b
+	}
+	return b, a
 }
 
 // The replaced master keeps its connections and redirects the acquire, so nothing but that
@@ -57,12 +70,8 @@ func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
 // that they share its grace period.
 func TestReshardingStartsNoGracePeriodAndLeavesOneMarkerInUse(t *testing.T) {
 	t.Parallel()
-	const first = "holdfast_recovery:0:epoch"
 	z := fixture.NewCluster(t, 2, 0)
-	source, target := z.Nodes.MasterOf(first), z.Nodes.Nodes[0]
-	if target == source {
-		target = z.Nodes.Nodes[1]
-	}
+	source, target := firstMarkerAndOtherNode(z)
 	rdb, names := z.Nodes.Client(t), []string{nameOn(z, source), nameOn(z, target)}
 	client := z.NewClient(rdb, endlessGrace)
 	useBoth := func(c *holdfast.Client) {
@@ -72,20 +81,46 @@ func TestReshardingStartsNoGracePeriodAndLeavesOneMarkerInUse(t *testing.T) {
 		}
 	}
 	useBoth(client)
-	slot := keys.Slot(first)
+	slot := keys.Slot(firstMarker)
 	z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), slot, source, target), nil)
-	z.WantError("MoveKeys", z.Nodes.MoveKeys(z.Ctx(), source, target, first), nil)
+	z.WantError("MoveKeys", z.Nodes.MoveKeys(z.Ctx(), source, target, firstMarker), nil)
 	useBoth(client)
 	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), slot, source, target), nil)
 	z.Nodes.AwaitOwner(t, slot, target)
 	useBoth(z.Connect(endlessGrace))
 
-	z.ExecOn(target, "DEL", first)
+	z.ExecOn(target, "DEL", firstMarker)
 	redistest.Eventually(t, fixture.Timeout, "the first client uses the marker that has moved", func() bool {
 		rdb.ReloadState(z.Ctx())
 		if h, err := client.RLock(names[1]).Lock(z.Ctx(), fixture.SingleAttempt); err == nil {
 			z.MustUnlock(h)
 		}
-		return target.Do(z.Ctx(), "EXISTS", first).Val() == int64(1)
+		return target.Do(z.Ctx(), "EXISTS", firstMarker).Val() == int64(1)
 	})
+}
+
+// The client knows the target only by its own marker, which the one that has moved there replaces.
+func TestARestartAfterReshardingStartsAGracePeriod(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 2, 0)
+	source, target := firstMarkerAndOtherNode(z)
+	rdb, name := z.Nodes.Client(t), nameOn(z, target)
+	client := z.NewClient(rdb, endlessGrace)
+	z.MustUnlock(z.MustLock(client.RLock(name)))
+	slot := keys.Slot(firstMarker)
+	z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), slot, source, target), nil)
+	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), slot, source, target), nil)
+	z.Nodes.AwaitOwner(t, slot, target)
+	redistest.Eventually(t, fixture.Timeout, "the client has the new slot map", func() bool {
+		rdb.ReloadState(z.Ctx())
+		node, err := rdb.MasterForKey(z.Ctx(), firstMarker)
+		return err == nil && node.Options().Addr == target.Addr()
+	})
+	z.WantError("Restart", target.Restart(), nil)
+	redistest.Eventually(t, fixture.Timeout, "the cluster is healthy", func() bool { return z.Nodes.Healthy() == nil })
+
+	_, err := client.RLock(name).Lock(z.Ctx(), fixture.SingleAttempt)
+	if !errors.Is(err, holdfast.ErrUnavailable) || !strings.Contains(err.Error(), "grace period") {
+		t.Errorf("got %v, want a grace period", err)
+	}
 }

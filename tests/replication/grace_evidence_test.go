@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -86,7 +87,9 @@ func TestAFlushPausesASoleClientOnlyIfItReliesOnAHold(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		for range 3 {
 			wantNoGrace(z, z.Client)
-			z.MustLock(z.Client.RLock("left to expire"), holdfast.WithLease(time.Minute))
+			for _, name := range fixture.NumberedNames("left to expire %d", 100) {
+				z.MustLock(z.Client.RLock(name), holdfast.WithLease(time.Minute))
+			}
 			z.Exec("FLUSHALL")
 		}
 		first := z.MustLock(z.Lock)
@@ -222,5 +225,32 @@ func TestAHolderStartsAGracePeriodAfterASlowRestart(t *testing.T) {
 		s.WantError("accepting connections", s.Proxy.Refuse(false), nil)
 		s.Await(fixture.Grace, "the hold is lost", lost)
 		wantGrace(s.Env, first, s.DirectClient().RLock("orders").Lock)
+	})
+}
+
+// After such a restart, the holder's own acquire is the first to reach the server.
+func TestAHoldersAcquireStartsAGracePeriodAfterASlowRestart(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchoverWith(t)
+		rdb := s.Dial(s.Proxy.Addr())
+		var loading atomic.Bool
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if !loading.Load() || len(cmds) > 1 || cmds[0].Name() != "evalsha" { // an acquire is a pipeline
+				return send()
+			}
+			cmds[0].SetErr(io.EOF)
+			return io.EOF
+		}))
+		client := s.NewClient(rdb, fixture.WithoutClientInfo)
+		first := s.MustLock(client.RLock("orders"), holdfast.WithLease(time.Hour))
+		s.WantError("Err", first.Err(), nil)
+		loading.Store(true)
+		restart(s.Env)
+		time.Sleep(90 * time.Second)
+		_, err := client.RLock("orders").TryLock(s.Ctx(), 500*time.Millisecond, 0)
+		s.WantRefusal("TryLock", err, "grace period")
+		loading.Store(false)
+		wantGrace(s.Env, first, s.DirectClient().RLock("invoices").Lock)
 	})
 }

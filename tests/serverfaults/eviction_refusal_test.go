@@ -34,6 +34,13 @@ func limitMemory(z *fixture.Env, policy string) {
 	z.Exec("CONFIG", "SET", "maxmemory", used+used/25)
 }
 
+func awaitAverageTTL(z *fixture.Env) {
+	z.Helper()
+	redistest.AwaitServer(z.T, "Redis has estimated the TTLs", func() bool {
+		return !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
+	})
+}
+
 func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -53,9 +60,9 @@ func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
 		redistest.RunVirtual(t, fmt.Sprint(c.policy, "/", c.permanent, "/", c.expiring), func(t *testing.T) {
 			z := fixture.New(t)
 			fillMemory(z, c.policy, c.permanent, c.expiring)
-			redistest.AwaitServer(t, "Redis has estimated the TTLs", func() bool {
-				return c.expiring == 0 || !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
-			})
+			if c.expiring > 0 {
+				awaitAverageTTL(z)
+			}
 			h, err := z.Lock.Lock(z.Ctx())
 			if c.refuses {
 				z.WantRefusal("Lock", err, "OOM", c.policy, "noeviction")
@@ -71,12 +78,20 @@ func TestACacheOfShortLivedEntriesRefusesOnlyShorterLeases(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.Exec("EVAL", "for i = 1, 3000 do redis.call('SET', 'page:' .. i, string.rep('x', 10000), 'EX', 10) end return 1", 0)
 		limitMemory(z, "volatile-ttl")
-		redistest.AwaitServer(z.T, "Redis has estimated the TTLs", func() bool {
-			return !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
-		})
+		awaitAverageTTL(z)
 		z.MustUnlock(z.MustLock(z.Lock))
 		_, err := z.Lock.TryLock(z.Ctx(), 0, 5*time.Second)
 		z.WantRefusal("a lease of 5s", err, "would evict the lock")
+	})
+}
+
+// A fixed lease runs down, until it is shorter than the entries' TTLs however long it was.
+func TestACacheOfLongLivedEntriesRefusesLongerLeasesToo(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		fillMemory(z, "volatile-ttl", 0, 3000)
+		awaitAverageTTL(z)
+		_, err := z.Lock.TryLock(z.Ctx(), 0, 2*time.Hour)
+		z.WantRefusal("a lease of 2h", err, "would evict the lock")
 	})
 }
 
@@ -135,6 +150,7 @@ func TestALossNamesEvictionIfThatMayBeItsCause(t *testing.T) {
 		h = z.MustLock(z.Lock)
 		time.Sleep(2 * time.Second)
 		fillMemory(z, "volatile-ttl", 3000, 0)
+		z.Exec("PERSIST", fixture.EpochKey) // its eviction would show the loss too
 		for i := 0; z.Exists("orders"); i++ {
 			z.Server.Do(z.Ctx(), "SET", fmt.Sprint("page:", i), strings.Repeat("x", 5000), "EX", 3600)
 		}
