@@ -48,12 +48,21 @@ func (t *Topology) prepareChecks(to processor, key string) error {
 		return nil
 	}
 	// A dedicated connection may be the only one that the pool has.
-	if _, dedicated := to.(checkedConn); t.nodes == nil && !dedicated && !t.greeted.Swap(true) {
+	if _, dedicated := to.(checkedConn); t.nodes != nil || dedicated {
+		return t.checkPipelines(to, key)
+	}
+	greet := func() { t.helloFailed.Store(Recovered(t.DetectMode) != nil) } // the acquire reports any error
+	if !t.greeted.Swap(true) {
 		var hello sync.WaitGroup
-		hello.Go(func() { t.greeted.Store(Recovered(t.DetectMode) == nil) }) // the acquire reports any error
+		hello.Go(greet)
 		defer hello.Wait()
 	}
-	return t.checkPipelines(to, key)
+	err := t.checkPipelines(to, key)
+	// Repeating HELLO before the server replies would double the dials during an outage.
+	if err == nil && t.helloFailed.Swap(false) {
+		greet()
+	}
+	return err
 }
 
 // MayPipeline reports whether scripts that bypass the Sender may be pipelined. Until that
