@@ -73,7 +73,7 @@ var grace = []Mutation{
 	mutate("grace: resharding hides a restart", "TestARestartAfterResharding",
 		graceFile, "if latest == nil {", "if latest == nil || latest.marker != p.marker {"),
 	mutate("grace: a marker goes through a proxy", "TestAFirstAcquireWritesNoMarkerThroughTwemproxy",
-		"internal/script/topology_hooks.go", "t.nodes == nil && !dedicated", "false && !dedicated"),
+		"internal/script/topology_hooks.go", "t.nodes != nil || dedicated", "true || dedicated"),
 	mutate("grace: routine verifications restore leases", "TestARoutineVerificationRestoresNothing",
 		"internal/holding/failover.go", "if !all && !c.Backend", "if false && !c.Backend"),
 

@@ -108,7 +108,9 @@ func TestACollectingMultiLockTakesFreeMembersTogether(t *testing.T) {
 				t.Errorf("IsLocked of the member before the busy one: got %v %v, want true", locked, err)
 			}
 			groups.MustUnlock(t, second)
-			f.wantHoldWithin(5*4*ms, call) // the busy member, the others, and their renewal
+			// The busy member, the others and their renewal take three round trips. If the pool
+			// grows, a handshake and a witness for the grace period take two more.
+			f.wantHoldWithin(5*4*ms+ms, call)
 		})
 	}
 }
