@@ -124,7 +124,7 @@ func TestASuccessfulRequestHasNoErrorSpanOrHugeAttribute(t *testing.T) {
 			id++
 			s.mustOrder(id)
 		}
-		return slices.ContainsFunc(s.requestSpans(), func(span sdktrace.ReadOnlySpan) bool { return span.Name() == "restore" })
+		return slices.ContainsFunc(s.requestSpans(), func(span sdktrace.ReadOnlySpan) bool { return strings.Contains(span.Name(), "restore") })
 	})
 	s.must(s.admin.HSet(t.Context(), "lock:orders:0", "other:1", 1).Err())
 	status := make(chan int)
@@ -166,8 +166,8 @@ func TestARealErrorStillFailsItsRedisSpan(t *testing.T) {
 	for _, span := range s.requestSpans() {
 		failed[span.Name()] = strings.HasPrefix(span.Status().Description, "NOPERM")
 	}
-	if !failed["evalsha"] || !failed[tracing.SpanAcquire] {
-		t.Errorf("got NOPERM on %v, want it on evalsha and lock.acquire", failed)
+	if !failed["redis.pipeline evalsha eval"] || !failed[tracing.SpanAcquire] {
+		t.Errorf("got NOPERM on %v, want it on the pipeline and lock.acquire", failed)
 	}
 }
 
