@@ -85,7 +85,7 @@ func (m *markerSearch) keyOn(node *redis.Client, choice *markerChoice) (_ string
 	defer Recover(&err) // also from the name mapper
 	first := choice.first.Load()
 	if used := choice.inUse.Load(); used != nil && used.number >= first && (!m.shared || time.Since(used.found) < witnessLife) {
-		if owner, _ := m.topology.nodeOf(used.key); owner == node {
+		if m.topology.routesTo(node, used.key) {
 			return used.key, nil
 		}
 	}

@@ -1,11 +1,15 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -62,6 +66,65 @@ func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
 		if owner := z.Nodes.MasterOf(name); owner != master && owner != replica {
 			z.MustUnlock(z.MustLock(client.RLock(name), fixture.SingleAttempt))
 		}
+	}
+}
+
+// The client chooses the old master, and its slot map changes before the acquire is sent. No
+// redirect then shows the failover. The name mapper runs during the search for the marker, and
+// the hook runs after the client has decided that a read of the marker is enough.
+func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"search", "read"} {
+		t.Run(step, func(t *testing.T) {
+			t.Parallel()
+			z := fixture.NewCluster(t, 3, 1)
+			master, rdb := z.Nodes.MasterOf("orders"), z.Nodes.Client(t)
+			var armed atomic.Bool
+			reached, proceed := make(chan struct{}), make(chan struct{})
+			pauseAt := func(at string) {
+				if at == step && armed.CompareAndSwap(true, false) {
+					close(reached)
+					<-proceed
+				}
+			}
+			rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+				if cmds[len(cmds)-1].Name() == "hget" {
+					pauseAt("read")
+				}
+				return send()
+			}))
+			lock := z.NewClient(rdb, endlessGrace, holdfast.WithNameMapper(func(name string) string {
+				if redistest.IsEpochMarker(name) {
+					pauseAt("search")
+				}
+				return name
+			})).RLock("orders")
+			z.MustUnlock(z.MustLock(lock))
+			z.AwaitReplica(master)
+
+			armed.Store(true)
+			result := make(chan error, 1)
+			go func() {
+				var err error
+				for err == nil && armed.Load() {
+					err = lock.Do(z.Ctx(), func(context.Context) error { return nil }, fixture.SingleAttempt)
+				}
+				result <- err
+			}()
+			redistest.Await(t, fixture.Timeout, "an acquire pauses", reached)
+			replica := z.Nodes.ReplicasOf(master)[0]
+			z.ExecOn(replica, "CLUSTER", "FAILOVER")
+			z.Nodes.AwaitOwner(t, keys.Slot("orders"), replica)
+			redistest.Eventually(t, fixture.Timeout, "the slot map has the new master", func() bool {
+				rdb.ReloadState(z.Ctx())
+				node, err := rdb.MasterForKey(z.Ctx(), "orders")
+				return err == nil && node.Options().Addr == replica.Addr()
+			})
+			_, err := z.Connect().RLock("orders").IsLocked(z.Ctx()) // loads the scripts
+			z.WantError("IsLocked", err, nil)
+			close(proceed)
+			wantUnavailable(z.Env, "the acquire", redistest.Await(t, fixture.Timeout, "the acquire ends", result), "failover grace period")
+		})
 	}
 }
 
