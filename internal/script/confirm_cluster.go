@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"strings"
-	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -61,8 +60,7 @@ func (f *Confirmer) followRedirects(ctx context.Context, sent map[*redis.Client]
 	byAddress := map[string][]*command{}
 	for _, commands := range sent {
 		for _, c := range commands {
-			err := c.Err()
-			if redis.HasErrorPrefix(err, "MOVED ") || redis.HasErrorPrefix(err, "ASK ") {
+			if err := c.Err(); isRedirect(err) {
 				address := redirectAddress(err.Error())
 				byAddress[address] = append(byAddress[address], c)
 			}
@@ -71,23 +69,10 @@ func (f *Confirmer) followRedirects(ctx context.Context, sent map[*redis.Client]
 	if len(byAddress) == 0 {
 		return nil
 	}
-	nodes := map[string]*atomic.Pointer[redis.Client]{}
-	for address := range byAddress {
-		nodes[address] = new(atomic.Pointer[redis.Client])
-	}
-	// ForEachMaster reloads the slot map first, which runs user code, and calls the
-	// function concurrently.
-	_ = Recovered(func() error {
-		return f.topology.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
-			if found := nodes[node.Options().Addr]; found != nil {
-				found.Store(node)
-			}
-			return nil
-		})
-	})
+	nodes := f.topology.reloadMasters(ctx)
 	next := map[*redis.Client][]*command{}
 	for address, commands := range byAddress {
-		node := nodes[address].Load()
+		node := nodes[address]
 		if node == nil {
 			continue
 		}
@@ -112,6 +97,10 @@ func (f *Confirmer) movedFrom(p *primary, keys []string) map[string]bool {
 		moved[keys[i]] = redis.HasErrorPrefix(c.Err(), "MOVED ")
 	}
 	return moved
+}
+
+func isRedirect(err error) bool {
+	return redis.HasErrorPrefix(err, "MOVED ") || redis.HasErrorPrefix(err, "ASK ")
 }
 
 // redirectAddress returns the address in a redirect, as go-redis names its nodes. Redis

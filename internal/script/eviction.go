@@ -27,14 +27,14 @@ type memoryReading struct {
 // Confirmation, that spares most batches the cost of INFO.
 func (m *memoryReading) isDue() bool { return m == nil || time.Since(m.sent) >= witnessLife/2 }
 
-// usualLease stands for the leases of a client's holds, which the witness does not know.
-const usualLease = 30 * time.Second
+// UsualLease stands for the leases of a client's holds, which the witness does not know, and for
+// any longer fixed lease, which runs down.
+const UsualLease = 30 * time.Second
 
 // endangers reports whether the server is about to evict a lock with the given lease, of which
-// two thirds are left before a renewal. A long lease counts as a usual one, because it runs down
-// further if it is fixed. m may be nil.
+// two thirds are left before a renewal. m may be nil.
 func (m *memoryReading) endangers(lease time.Duration) bool {
-	return m != nil && (m.endangered < 0 || min(lease, usualLease)/3*2 < m.endangered)
+	return m != nil && (m.endangered < 0 || lease/3*2 < m.endangered)
 }
 
 // An evictionError names the policy of a server that would evict a lock. Like Redis's own

@@ -159,7 +159,7 @@ type Identity struct {
 	ID       string // the replication ID
 	Promoted bool   // the server has been a replica
 	// Version changes if the server may have lost locks without changing its ID: in a flush,
-	// or by evicting keys while locks are in danger.
+	// by evicting keys while locks are in danger, or on a node to which it redirects.
 	Version string
 }
 
@@ -170,7 +170,8 @@ func (w *Witness) Identify(reply Reply) Identity {
 		w.server.doWithoutMarker()
 	}
 	version, _, _ := strings.Cut(r.epoch, " ")
-	if m := w.server.memory.Load(); m.endangers(usualLease) {
+	version += fmt.Sprint(" ", w.server.redirects.Load())
+	if m := w.server.memory.Load(); m.endangers(UsualLease) {
 		version += fmt.Sprint(" ", m.evicted)
 	}
 	return Identity{ID: r.id, Promoted: r.promoted, Version: version}

@@ -23,7 +23,7 @@ var endlessGrace = holdfast.WithFailoverGrace(time.Hour)
 // nameOn returns a lock name whose slot is on node.
 func nameOn(z *fixture.Cluster, node *redistest.Server) string {
 	for i := 0; ; i++ {
-		if name := fmt.Sprint("job:", i); z.Nodes.MasterOf(name) == node {
+		if name := fmt.Sprint("orders:", i); z.Nodes.MasterOf(name) == node {
 			return name
 		}
 	}
@@ -115,11 +115,7 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 			replica := z.Nodes.ReplicasOf(master)[0]
 			z.ExecOn(replica, "CLUSTER", "FAILOVER")
 			z.Nodes.AwaitOwner(t, keys.Slot("orders"), replica)
-			redistest.Eventually(t, fixture.Timeout, "the slot map has the new master", func() bool {
-				rdb.ReloadState(z.Ctx())
-				node, err := rdb.MasterForKey(z.Ctx(), "orders")
-				return err == nil && node.Options().Addr == replica.Addr()
-			})
+			awaitRoute(z, rdb, "orders", replica)
 			_, err := z.Connect().RLock("orders").IsLocked(z.Ctx()) // loads the scripts
 			z.WantError("IsLocked", err, nil)
 			close(proceed)
@@ -159,6 +155,59 @@ func TestReshardingStartsNoGracePeriodAndLeavesOneMarkerInUse(t *testing.T) {
 			z.MustUnlock(h)
 		}
 		return target.Do(z.Ctx(), "EXISTS", firstMarker).Val() == int64(1)
+	})
+}
+
+// The holder's witness follows the marker to the target, whose run ID must not count as an
+// earlier one of the source.
+func TestAMarkerThatHasMovedAwayShowsNoRestart(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 2, 0)
+	source, target := firstMarkerAndOtherNode(z)
+	rdb := z.Nodes.Client(t)
+	lock := z.NewClient(rdb, endlessGrace).RLock(nameOn(z, source))
+	z.MustUnlock(z.MustLock(lock))
+	z.Nodes.MoveSlot(t, keys.Slot(firstMarker), source, target)
+	z.MustUnlock(z.MustLock(lock, fixture.SingleAttempt))
+	awaitRoute(z, rdb, firstMarker, target)
+	z.MustUnlock(z.MustLock(lock, fixture.SingleAttempt))
+}
+
+// The contender's slot map names the source, which stays healthy. So does the holder's during a
+// migration. Its lease is too long for a renewal to show the loss.
+func TestARedirectedLockIsCheckedOnTheNodeThatHasIt(t *testing.T) {
+	t.Parallel()
+	for _, redirect := range []string{"MOVED", "ASK"} {
+		t.Run(redirect, func(t *testing.T) {
+			t.Parallel()
+			z := fixture.NewCluster(t, 2, 0)
+			source, target := firstMarkerAndOtherNode(z)
+			name, contender := nameOn(z, source), z.Connect(endlessGrace)
+			z.MustUnlock(z.MustLock(contender.RLock(name)))
+			z.MustUnlock(z.MustLock(z.Connect().RLock(nameOn(z, target)))) // a sole client ignores a flush
+			z.MustUnlock(z.MustLock(contender.RLock(nameOn(z, target))))
+			if redirect == "ASK" {
+				z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), keys.Slot(name), source, target), nil)
+			} else {
+				z.Nodes.MoveSlot(t, keys.Slot(name), source, target)
+			}
+			lost := z.MustLock(z.Connect(endlessGrace, holdfast.WithWatchdogTimeout(time.Hour)).RLock(name)).Done()
+			time.Sleep(1500 * time.Millisecond) // past the first verification
+			z.ExecOn(target, "FLUSHALL")
+			_, err := contender.RLock(name).Lock(z.Ctx(), fixture.SingleAttempt)
+			wantUnavailable(z.Env, "the contender", err, "failover grace period")
+			redistest.Await(t, fixture.Timeout, "the holder notices", lost)
+		})
+	}
+}
+
+// awaitRoute reloads the slot map of rdb until it has key on node.
+func awaitRoute(z *fixture.Cluster, rdb *redis.ClusterClient, key string, node *redistest.Server) {
+	z.Helper()
+	redistest.Eventually(z.T, fixture.Timeout, "the slot map has the new master", func() bool {
+		rdb.ReloadState(z.Ctx())
+		master, err := rdb.MasterForKey(z.Ctx(), key)
+		return err == nil && master.Options().Addr == node.Addr()
 	})
 }
 

@@ -86,12 +86,13 @@ func TestACacheOfShortLivedEntriesRefusesOnlyShorterLeases(t *testing.T) {
 }
 
 // A fixed lease runs down, until it is shorter than the entries' TTLs however long it was.
-func TestACacheOfLongLivedEntriesRefusesLongerLeasesToo(t *testing.T) {
+func TestACacheOfLongLivedEntriesRefusesLongerLeasesUnlessTheyAreRenewed(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		fillMemory(z, "volatile-ttl", 0, 3000)
 		awaitAverageTTL(z)
 		_, err := z.Lock.TryLock(z.Ctx(), 0, 2*time.Hour)
 		z.WantRefusal("a lease of 2h", err, "would evict the lock")
+		z.MustUnlock(z.MustLock(z.Client.RLock("renewed", holdfast.WithRenewedLease(2*time.Hour))))
 	})
 }
 
