@@ -77,7 +77,7 @@ var grace = []Mutation{
 	mutate("grace: a redirected grant is trusted", "TestARedirectedLockIsChecked",
 		graceFile, "f.judgeRedirected(ctx, p, commands)", "_ = f.judgeRedirected"),
 	mutate("grace: a redirected hold is not verified", "TestARedirectedLockIsChecked",
-		"internal/script/grace_cluster.go", ".redirects.Add(1)", ".redirects.Add(0)"),
+		"internal/backend/failover.go", " && target == s.target", ""),
 	mutate("grace: a new slot map hides a failover from the read", "TestASlotMapThatChanges",
 		graceFile, " || !f.topology.routesTo(p.node, p.marker)", ""),
 	mutate("grace: a new slot map ends the search for the marker", "TestASlotMapThatChanges",

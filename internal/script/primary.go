@@ -36,7 +36,8 @@ type primaryState struct {
 	sighting   atomic.Pointer[sighting]
 	memory     atomic.Pointer[memoryReading]
 	witnessing atomic.Int32 // the batches in flight that have a witness; see Confirmer.current
-	redirects  atomic.Int64 // see Confirmer.countRedirect
+
+	redirected atomic.Pointer[string] // see Confirmer.RedirectWitness
 
 	// Results of sinceEpoch.
 	tried, checked atomic.Int64 // of the latest acquire, and the latest successful check

@@ -159,7 +159,7 @@ type Identity struct {
 	ID       string // the replication ID
 	Promoted bool   // the server has been a replica
 	// Version changes if the server may have lost locks without changing its ID: in a flush,
-	// by evicting keys while locks are in danger, or on a node to which it redirects.
+	// or by evicting keys while locks are in danger.
 	Version string
 }
 
@@ -170,7 +170,6 @@ func (w *Witness) Identify(reply Reply) Identity {
 		w.server.doWithoutMarker()
 	}
 	version, _, _ := strings.Cut(r.epoch, " ")
-	version += fmt.Sprint(" ", w.server.redirects.Load())
 	if m := w.server.memory.Load(); m.endangers(UsualLease) {
 		version += fmt.Sprint(" ", m.evicted)
 	}

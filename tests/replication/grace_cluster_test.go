@@ -184,7 +184,6 @@ func TestARedirectedLockIsCheckedOnTheNodeThatHasIt(t *testing.T) {
 			source, target := firstMarkerAndOtherNode(z)
 			name, contender := nameOn(z, source), z.Connect(endlessGrace)
 			z.MustUnlock(z.MustLock(contender.RLock(name)))
-			z.MustUnlock(z.MustLock(z.Connect().RLock(nameOn(z, target)))) // a sole client ignores a flush
 			z.MustUnlock(z.MustLock(contender.RLock(nameOn(z, target))))
 			if redirect == "ASK" {
 				z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), keys.Slot(name), source, target), nil)
@@ -193,12 +192,48 @@ func TestARedirectedLockIsCheckedOnTheNodeThatHasIt(t *testing.T) {
 			}
 			lost := z.MustLock(z.Connect(endlessGrace, holdfast.WithWatchdogTimeout(time.Hour)).RLock(name)).Done()
 			time.Sleep(1500 * time.Millisecond) // past the first verification
-			z.ExecOn(target, "FLUSHALL")
+			z.WantError("Restart", target.Restart(), nil)
+			redistest.Eventually(t, fixture.Timeout, "the cluster is healthy", func() bool { return z.Nodes.Healthy() == nil })
 			_, err := contender.RLock(name).Lock(z.Ctx(), fixture.SingleAttempt)
 			wantUnavailable(z.Env, "the contender", err, "failover grace period")
 			redistest.Await(t, fixture.Timeout, "the holder notices", lost)
 		})
 	}
+}
+
+// An interrupted resharding leaves a slot in this state indefinitely.
+func TestAMigratingSlotCausesNoReloadsAndNoRepeatedVerification(t *testing.T) {
+	t.Parallel()
+	const locks = 100
+	z := fixture.NewCluster(t, 2, 0)
+	source, target := firstMarkerAndOtherNode(z)
+	rdb, name := z.Nodes.Client(t), nameOn(z, source)
+	client := z.NewClient(rdb, holdfast.WithWatchdogTimeout(time.Hour))
+	calls := func(command string) (total int) {
+		for _, node := range z.Nodes.Nodes {
+			_, stats, _ := strings.Cut(node.Do(z.Ctx(), "INFO", "commandstats").String(), "cmdstat_"+command+":")
+			var n int
+			_, _ = fmt.Sscanf(stats, "calls=%d", &n) // absent until the first call
+			total += n
+		}
+		return total
+	}
+	z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), keys.Slot(name), source, target), nil)
+	z.LockAll(client, fixture.NumberedNames("idle:%d", 4*locks))
+	before, start := calls("cluster|slots"), time.Now()
+	for range locks {
+		z.MustUnlock(z.MustLock(client.RLock(name)))
+	}
+	// go-redis itself reloads in the background, at most five times a second.
+	if got, most := calls("cluster|slots")-before, locks/2+int(5*time.Since(start).Seconds()); got > most {
+		t.Errorf("got %d reloads of the slot map, want at most %d", got, most)
+	}
+	z.MustLock(client.RLock(name))
+	redistest.Eventually(t, fixture.Timeout, "three polls verify no holds", func() bool {
+		before := calls("evalsha")
+		time.Sleep(1500 * time.Millisecond)
+		return calls("evalsha")-before < locks
+	})
 }
 
 // awaitRoute reloads the slot map of rdb until it has key on node.
