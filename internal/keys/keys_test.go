@@ -75,3 +75,14 @@ func FuzzInOneSlotAgreesWithSlot(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyTwinsShareTheirAuxiliaryKeys(t *testing.T) {
+	names := []string{"a", "{a}", "{{a}}", "a}b", "{a}b}", "{a}b", "b{a}", "ba", "{}", "{", "{a}:{b}", "a}:{b"}
+	for _, a := range names {
+		for _, b := range names {
+			if got, want := Twin(a) == b, a != b && RateLog(a) == RateLog(b); got != want {
+				t.Errorf("Twin(%q) == %q: got %v, want %v", a, b, got, want)
+			}
+		}
+	}
+}

@@ -17,9 +17,9 @@
 -- PEXPIRE finds the receipt. As a write, it also allows the writes below when Redis is
 -- out of memory.
 if redis.call('PEXPIRE', KEYS[2], 60000) == 1 then return {1, tonumber(redis.call('GET', KEYS[2]))} end
-local stored = redis.call('GET', KEYS[1])
-if stored and (#stored > 14 or not string.match(stored, '^%-?%d+$')) then
-  return redis.error_reply('ERR value is not an integer or out of range')
+local stored = run('counter.read', KEYS, K, {}, 0)
+if stored and #stored > 14 then -- Lua would round it
+  return redis.error_reply('WRONGTYPE the key stores other data, or a count of more than 14 digits')
 end
 local count = math.max(tonumber(stored or 0) - 1, 0)
 local ttl = ARGV[6] ~= '0' and redis.call('PTTL', KEYS[1]) or -1

@@ -10,8 +10,7 @@
 --          {2, error}  deleted, but publishing failed
 -- Idempotent: a duplicate within a minute returns the result in the receipt.
 if redis.call('PEXPIRE', KEYS[2], 60000) == 1 then return {1, tonumber(redis.call('GET', KEYS[2]))} end
-local stored = redis.call('GET', KEYS[1])
-if stored and not string.match(stored, '^%-?%d+$') then return redis.error_reply('ERR value is not an integer or out of range') end
+local stored = run('counter.read', KEYS, K, {}, 0)
 -- Store the receipt first, so that a user without the SET permission deletes nothing.
 redis.call('SET', KEYS[2], stored and 1 or 0, 'PX', 60000)
 redis.call('DEL', KEYS[1], KEYS[4])

@@ -9,8 +9,7 @@
 --          TTL is -1 if there is none
 -- Safe to repeat: it only sets TTLs, which keeps the keys while any caller waits. As a
 -- write, that also fails on a replica.
-local stored = redis.call('GET', KEYS[1])
-if stored and not string.match(stored, '^%-?%d+$') then return redis.error_reply('ERR value is not an integer or out of range') end
+local stored = run('counter.read', KEYS, K, {}, 0)
 -- A user who may not run PTTL can still wait, but does not keep the latch from expiring.
 local ttl, keep = stored and tonumber(redis.pcall('PTTL', KEYS[1])) or -1, tonumber(ARGV[1])
 redis.call('PEXPIRE', KEYS[2], ttl < 0 and (stored and 86400000 or ARGV[2]) or math.max(ttl, keep, 1))

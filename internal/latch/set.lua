@@ -10,8 +10,7 @@
 --          {1, 0}  the latch already has a count
 -- Idempotent: a duplicate within a minute returns the result in the receipt.
 if redis.call('PEXPIRE', KEYS[2], 60000) == 1 then return {1, tonumber(redis.call('GET', KEYS[2]))} end
-local stored = redis.call('GET', KEYS[1])
-if stored and not string.match(stored, '^%-?%d+$') then return redis.error_reply('ERR value is not an integer or out of range') end
+local stored = run('counter.read', KEYS, K, {}, 0)
 redis.call('SET', KEYS[2], stored and 0 or 1, 'PX', 60000)
 if stored then
   local ttl = ARGV[6] ~= '0' and redis.call('PTTL', KEYS[1]) or -1

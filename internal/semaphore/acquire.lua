@@ -21,9 +21,8 @@ if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
 end
 local holder, renewOnly = ARGV[2], ARGV[4] == '1'
 local n = tonumber(string.match(holder, '/(%d+)$'))
-local stored = redis.call('GET', KEYS[1])
+local stored = run('counter.read', KEYS, K, {}, 0)
 local free = tonumber(stored or nil)
-if stored and not free then return redis.error_reply('ERR value is not an integer or out of range') end
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local expiry = now + ARGV[1]
@@ -38,10 +37,11 @@ local enough = free and free >= n and not renewOnly
 local held = not enough and (free or not renewOnly) and redis.call('ZSCORE', KEYS[2], holder)
 if held then redis.call('ZADD', KEYS[2], 'GT', expiry, holder) end
 
--- Reclaim expired entries: one batch of 100, or as many batches as the caller needs.
+-- Reclaim expired entries: one batch of 100, or as many batches as the caller needs. A renewal
+-- that finds no hold reclaims nothing, because the entries may be those of a twin.
 local reclaimed = 0
 repeat
-  local expired = redis.call('ZRANGEBYSCORE', KEYS[2], '0', now, 'LIMIT', '0', '100')
+  local expired = renewOnly and not held and {} or redis.call('ZRANGEBYSCORE', KEYS[2], '0', now, 'LIMIT', '0', '100')
   if #expired > 0 then
     local permits = 0
     for i = 1, #expired do permits = permits + tonumber(string.match(expired[i], '/(%d+)$')) end

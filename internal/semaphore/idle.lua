@@ -5,8 +5,7 @@
 -- KEYS[2]  holders: sorted set, scored by expiry; the inner script's other keys follow
 -- ARGV[1]  idle time, ms
 -- ARGV[2]  how much longer than KEYS[1] the holders are kept, ms
--- ARGV[3]  name of the inner script, whose arguments follow; empty: only set the TTLs,
---          which is all that works outside the combined program
+-- ARGV[3]  name of the inner script, whose arguments follow; empty: only set the TTLs
 -- Reply    the inner reply, or {1, 0} without an inner script
 -- Idempotent if the inner script is. It creates no key.
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
@@ -28,8 +27,7 @@ local neededBefore, ok, reply = needed(), true, {1, 0}
 -- An inner script that fails may already have created the semaphore.
 if ARGV[innerArg] ~= '' then ok, reply = pcall(run, ARGV[innerArg], KEYS, K, ARGV, A + innerArg) end
 
-local stored = redis.call('GET', KEYS[1])
-if not stored or string.match(stored, '^%-?%d+$') then -- otherwise it is unrelated data
+if pcall(run, 'counter.read', KEYS, K, {}, 0) then -- otherwise it is unrelated data
   -- A TTL that the leases explain shrinks when they are released. A longer one was set by
   -- Redisson or with a longer idle time, and is kept. One of many years stood for a
   -- permit without a lease, which Redisson may have released since.

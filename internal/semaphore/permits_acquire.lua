@@ -21,9 +21,8 @@ if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
 end
 local n, renewOnly = #ARGV[2] / 16, ARGV[4] == '1'
-local stored = redis.call('GET', KEYS[1])
+local stored = run('counter.read', KEYS, K, {}, 0)
 local free = tonumber(stored or nil)
-if stored and not free then return redis.error_reply('ERR value is not an integer or out of range') end
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local expiry = now + ARGV[1]

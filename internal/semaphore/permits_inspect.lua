@@ -3,8 +3,7 @@
 -- KEYS   as in permits_acquire.lua
 -- Reply  {free, held}; expired permits count as free
 redis.call('ZREM', KEYS[2], '') -- no-op write: fails on a replica
-local free = tonumber(redis.call('GET', KEYS[1]) or 0)
-if not free then return redis.error_reply('ERR value is not an integer or out of range') end
+local free = tonumber(run('counter.read', KEYS, K, {}, 0) or 0)
 local time = redis.call('TIME')
 local expired = redis.call('ZCOUNT', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
 return {free + expired, redis.call('ZCARD', KEYS[2]) - expired}

@@ -42,6 +42,7 @@ if type(free) == 'table' then
   -- Rejected. Restore the entries as expired, so that the next acquire reclaims them.
   for _, id in ipairs(released) do redis.call('ZADD', KEYS[2], 1, id) end
   if ARGV[4] == '1' then redis.call('DEL', KEYS[3]) end
+  run('counter.read', KEYS, K, {}, 0) -- explains other data
   return free
 end
 if ARGV[2] == '' or free <= 0 then return reply end

@@ -12,6 +12,7 @@ local free = redis.pcall('INCRBY', KEYS[1], string.match(ARGV[1], '/(%d+)$'))
 if type(free) == 'table' then
   -- Rejected. Restore the entry as expired, so that the next acquire reclaims it.
   redis.call('ZADD', KEYS[2], 1, ARGV[1])
+  run('counter.read', KEYS, K, {}, 0) -- explains other data
   return free
 end
 if ARGV[2] == '' or free <= 0 then return {1, 0} end

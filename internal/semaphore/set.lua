@@ -13,7 +13,7 @@
 --          {1, 0}  the semaphore already exists
 -- Idempotent: a duplicate within a minute returns the result in the receipt.
 if redis.call('PEXPIRE', KEYS[3], 60000) == 1 then return {1, tonumber(redis.call('GET', KEYS[3]))} end
-local exists, free = redis.call('EXISTS', KEYS[1]) == 1, tonumber(ARGV[1])
+local exists, free = run('counter.read', KEYS, K, {}, 0), tonumber(ARGV[1])
 if exists and ARGV[5] == '0' then
   redis.call('SET', KEYS[3], 0, 'PX', 60000)
   return {1, 0}

@@ -7,6 +7,7 @@
 -- Reply    {1, 0}
 -- Idempotent: a duplicate within a minute finds the receipt and changes nothing.
 if redis.call('PEXPIRE', KEYS[3], 60000) == 1 then return {1, 0} end
+run('counter.read', KEYS, K, {}, 0)
 local time = redis.call('TIME')
 redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
 local free = tonumber(ARGV[1]) - redis.call('ZCARD', KEYS[2])

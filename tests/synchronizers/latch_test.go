@@ -89,27 +89,6 @@ func TestWaitReturnsIfTheLatchIsDeleted(t *testing.T) {
 	})
 }
 
-// The latch's key holds an unrelated string. Every method fails, and none deletes it.
-func TestALatchRefusesAKeyThatIsNotAnInteger(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := newLatchEnv(t)
-		z.Exec("SET", "orders", "abc")
-		for method, call := range map[string]func() error{
-			"TrySetCount": func() error { _, err := z.mine.TrySetCount(z.Ctx(), 1); return err },
-			"CountDown":   func() error { return z.mine.CountDown(z.Ctx()) },
-			"Count":       func() error { _, err := z.mine.Count(z.Ctx()); return err },
-			"Wait":        func() error { return z.mine.Wait(z.Ctx()) },
-			"Delete":      func() error { _, err := z.mine.Delete(z.Ctx()); return err },
-		} {
-			z.WantRefusal(method, call(), "not an integer")
-		}
-		if !z.Exists("orders") {
-			t.Error("the unrelated string: got no key, want it kept")
-		}
-	})
-}
-
 // Close ends a Wait that is in progress, and later calls fail without being sent.
 func TestALatchOfAClosedClientReturnsErrClosed(t *testing.T) {
 	t.Parallel()

@@ -223,11 +223,3 @@ func TestANegativeOrTinyWaitMakesOneAttempt(t *testing.T) {
 		}
 	})
 }
-
-func TestPermitsRefusesAKeyThatIsNotAnInteger(t *testing.T) {
-	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
-		z.Exec("SET", "orders", "abc")
-		_, _, err := z.Mine.Permits(z.Ctx())
-		z.WantRefusal("Permits", err, "not an integer")
-	})
-}

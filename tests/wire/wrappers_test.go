@@ -38,7 +38,7 @@ func TestWrappersNestInTheDocumentedOrder(t *testing.T) {
 		"multi":  {plain, multi, []string{"advisory.member value.keep rlock.acquire"}}, // advisory.queue is implied
 		"reader": {writer, reader, []string{"advisory.queue rwlock.read"}},
 		"semaphore": {permit, permit, []string{
-			"advisory.queue semaphore.idle semaphore.acquire", "advisory.queue semaphore.idle semaphore.release",
+			"advisory.queue semaphore.twin semaphore.idle semaphore.acquire", "advisory.queue semaphore.idle semaphore.release",
 		}},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
