@@ -211,15 +211,9 @@ func WithIdleExpiry(idle time.Duration) LockOption {
 	}
 }
 
-// WithRateUpdate makes the rate and interval of a [RateLimiter] replace different stored
-// ones, so that a newly deployed rate takes effect. By default the stored ones apply. Each
-// Acquire and TryAcquire does this as SetRate would, within its own request: earlier grants
-// count against the new rate, and nothing is added while the rates agree.
-//
-// While processes with different rates run, as in a rolling deployment, each applies its own
-// rate to the grants of all. The larger rate is therefore never exceeded. If their intervals
-// differ too, that holds on average: each change of the interval allows one more burst, so
-// the next change has to wait. [RateLimiter] has the details.
+// WithRateUpdate makes the rate and interval of a [RateLimiter] also replace those that SetRate
+// or Java has stored. By default, they replace only those of another constructor. Earlier grants
+// count against the new rate. [RateLimiter] has the details.
 func WithRateUpdate() LockOption {
 	return func(o *locking.LockOptions) {
 		o.Given = append(o.Given, "WithRateUpdate")

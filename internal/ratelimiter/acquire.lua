@@ -1,12 +1,8 @@
 -- Grants permits to as many of a client's callers as fit, in order, as one log entry. If
--- callers remain, it claims a turn for them and forecasts when permits return. It creates
--- a missing limiter. It runs prune.lua and set_rate.lua, and so only in the combined program.
--- KEYS[1] to KEYS[6]  as in prune.lua
--- KEYS[7]  turns: string, "<next yield> <end of yield>" and then for each waiting client
---          ";<claimant> <permits claimed> <permits collected> <expiry> <first request>".
---          Times are Unix ms.
--- KEYS[8]  as in set_rate.lua; only if ARGV[11] is 1
--- ARGV[1]  0, for prune.lua
+-- callers remain, it claims a turn for them and forecasts when permits return. It first
+-- applies the constructor's quota.
+-- KEYS     as in prune.lua
+-- ARGV[1]  as in twin.lua
 -- ARGV[2]  ID of the grant, 16 bytes
 -- ARGV[3]  running totals of the callers' permits, as in "1 2 7", one of which is granted;
 --          empty: only give up the claim
@@ -14,32 +10,27 @@
 -- ARGV[5]  claimant, 16 bytes without spaces or semicolons
 -- ARGV[6]  permits that all callers of the client want; 0: make no claim
 -- ARGV[7]  1: collect permits for the first caller
--- ARGV[8] to ARGV[10]  rate, interval and keep-alive (ms; 0: none) of a missing limiter
--- ARGV[11] 1: they also replace a different rate or interval
+-- ARGV[8] to ARGV[10]  the constructor's rate, interval and keep-alive (ms; 0: none)
+-- ARGV[11] 1: WithRateUpdate was given
 -- Reply    {permits granted, rate, interval, 1 if a limiter without a keep-alive has got one},
---          and unless all callers fit: permits claimed ahead, permits yielded, the rest of
---          the yield, and steps. A step is a count, a time before which fewer permits are
---          free, and how many are free from then on at least. Times are microseconds from now.
+--          and unless all callers fit: permits claimed ahead, permits withheld, the time
+--          for which they are, and steps. A step is a count, a time before which fewer permits
+--          are free, and how many are free from then on at least. Times are microseconds from now.
 -- Idempotent: a duplicate finds the entry and subtracts nothing. See doc.go for the rest.
--- A refusal writes nothing unless grants have expired, a claim changes or step 7 applies.
+-- A refusal writes nothing unless grants have expired, a claim or the quota changes, or step 7 applies.
 local maxClaims, yieldMs, shares, maxSteps, maxEntries = 128, 120, 5, 64, 1000
 local maxSleep, grace = 5000, 1000 -- a claim outlasts its client's sleep by grace; see serve.go
 local id, totals, total, me, demand = ARGV[2], ARGV[3], tonumber(ARGV[4]), ARGV[5], tonumber(ARGV[6])
 local first = tonumber(string.match(totals, '%d+') or 0) -- the first caller's request
 
-local state, startsToExpire = run('ratelimiter.prune', KEYS, K, ARGV, A), 0
-if state[1] == 0 then
-  if total == 0 then return {0, 0, 0, 0} end
-  redis.call('HSET', KEYS[1], 'rate', ARGV[8], 'interval', ARGV[9], 'keepAliveTime', ARGV[10], 'type', '0')
-  redis.call('DEL', KEYS[2]) -- a surviving counter belongs to an unknown rate
-  state = run('ratelimiter.prune', KEYS, K, ARGV, A)
-elseif not state.err and ARGV[11] == '1' and (state[1] ~= tonumber(ARGV[8]) or state[2] ~= tonumber(ARGV[9])) then
-  local rateArg = 8 -- the first of those that set_rate.lua reads
-  local updated = run('ratelimiter.set_rate', KEYS, K, ARGV, A + rateArg - 1)
-  if updated[1] == 1 then startsToExpire, state = updated[2], run('ratelimiter.prune', KEYS, K, ARGV, A) end
-end
+local stored = run('ratelimiter.open', KEYS, K, ARGV, A)
+if total == 0 and not stored[1] then return {0, 0, 0, 0} end
+local configured = total == 0 and {stored} or
+  run('ratelimiter.configure', KEYS, K, {stored, ARGV[8], ARGV[9], ARGV[10], ARGV[11] == '1'}, 0)
+local state = run('ratelimiter.prune', KEYS, K, {configured[1], true}, 0)
 if state.err then return state end
-local rate, interval, free, perClient, keepAlive, now = state[1], state[2], state[3], state[5] == 1, state[6], state[7]
+local rate, interval, free, perClient, keepAlive, now = state.rate, state.interval, state.free, state.perClient, state.keepAlive, state.now
+local startsToExpire = stored[1] and keepAlive > 0 and (tonumber(stored[4] or 0) or 0) <= 0 and 1 or 0
 local counter, log = perClient and KEYS[3] or KEYS[2], perClient and KEYS[5] or KEYS[4]
 local ms, score = math.floor(now / 1000), string.format('%.3f', now / 1000)
 
@@ -47,7 +38,7 @@ local function member(owner, weight)
   return '\16' .. owner .. string.char(weight % 256,
     math.floor(weight / 256) % 256, math.floor(weight / 65536) % 256, math.floor(weight / 16777216))
 end
-local written = state[8] == 1 -- the counter or the log may be new, and lack a TTL
+local written = state.wrote or configured[2] -- a key may be new, and lack a TTL
 local function credit(permits)
   free, written = free + permits, true
   redis.call('SET', counter, free, 'KEEPTTL')
@@ -94,13 +85,14 @@ nextYield = nextYield and math.min(tonumber(nextYield), ms + shares * cycle) -- 
 if place and nextYield and ms >= nextYield and first > 0 and free - ahead >= first and not wasCollecting then
   nextYield, yieldEnd = ms + period, ms + yieldMs
 end
-local yielded = ms < yieldEnd and not wasCollecting and share or 0
+local withheld = (ms < yieldEnd and not wasCollecting and share or 0) + state.forgotten
+local withheldUntil = state.forgotten > 0 and state.forgottenUntil or yieldEnd
 
 -- 3. Grant. The client may take its own claim, or whatever no other client has claimed. Its
 -- claim grows by a remainder that is too small for the next client, and would lie idle.
 local rest = free - ahead - claimed
 if 0 < rest and rest < behind then claimed = claimed + rest % nextRequest end
-local usable = free - yielded - ahead + dormant
+local usable = free - withheld - ahead + dormant
 usable = math.min(usable, math.max(claimed, first, usable - behind))
 local granted, wanted = total, 1 -- wanted is the request of the first remaining caller
 if total > math.max(usable, 0) then
@@ -134,7 +126,7 @@ if waits then
     table.remove(others, place)
     for i = place, #sizes do ahead = ahead - sizes[i] end
   end
-  if ARGV[7] == '1' and place == 1 and granted == 0 and free - yielded < wanted then collect = math.max(free - yielded, 0) end
+  if ARGV[7] == '1' and place == 1 and granted == 0 and free - withheld < wanted then collect = math.max(free - withheld, 0) end
   local requests = math.max(math.floor(math.min(unused, demand - granted) / wanted), 1)
   local expiry = ms + math.min((math.floor(ahead / rate) + 1) * interval, maxSleep) + grace
   lastExpiry = math.max(lastExpiry, expiry)
@@ -153,7 +145,7 @@ end
 -- 5. Forecast. Each entry frees at least one permit, which limits the entries to read.
 local reply = {granted, rate, interval, startsToExpire}
 if granted < total then
-  reply[5], reply[6], reply[7] = ahead, yielded, math.max(yieldEnd * 1000 - now, 0)
+  reply[5], reply[6], reply[7] = ahead, withheld, math.max(math.ceil(withheldUntil * 1000) - now, 0)
   local count, needed = free, ahead + wanted -- count is what is free after the first rank entries
   local function step(fewerThan, grantedAt)
     reply[#reply + 1] = fewerThan
@@ -166,7 +158,7 @@ if granted < total then
   end
   local function scoreOf(rank) return tonumber(redis.call('ZRANGE', log, rank - 1, rank - 1, 'WITHSCORES')[2]) end
   -- A client that waits also needs steps for the callers that arrive meanwhile.
-  local horizon = demand > 0 and rate or math.min(ahead + yielded + total - granted, rate)
+  local horizon = demand > 0 and rate or math.min(ahead + withheld + total - granted, rate)
   local steps = demand > 0 and maxSteps or math.max(math.min(horizon - free, maxSteps), 1)
   local oldest, before = redis.call('ZRANGE', log, 0, steps - 1, 'WITHSCORES'), count
   for i = 1, #oldest, 2 do
@@ -177,7 +169,7 @@ if granted < total then
   local rank, size = #oldest / 2, count < horizon and redis.call('ZCARD', log) or 0
   needed = (needed - 1) % rate + 1 -- the rest takes whole intervals
   -- Find the entry that the first caller waits for, unless pruning is still under way.
-  if count < needed and rank < size and state[4] == 0 then
+  if count < needed and rank < size and not state.more then
     for _, entry in ipairs(redis.call('ZRANGE', log, rank, math.min(rank + needed - count, maxEntries) - 1)) do
       before, rank = count, rank + 1
       expire(entry)
@@ -210,6 +202,7 @@ if perClient and ttl <= 0 then ttl = interval + 1 end -- no other client ever re
 if ttl > 0 then
   redis.call('PEXPIRE', log, ttl)
   redis.call('PEXPIRE', counter, ttl)
+  redis.call('PEXPIRE', KEYS[8], ttl)
   if perClient then redis.call('PEXPIRE', KEYS[6], ttl) end
 end
 return reply

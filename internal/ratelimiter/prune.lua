@@ -6,18 +6,19 @@
 --          length of an ID, the ID and the weight (4 bytes, little-endian).
 -- KEYS[5]  this client's log, used instead if the type is 1
 -- KEYS[6]  the rate from which this client's counter was computed: string
--- ARGV[1]  1: write only if too many entries have expired for one call; 0: write any change
--- Reply    {rate, interval, free permits, 1 if more entries may have expired, type,
---          keep-alive, server time in microseconds, 1 if it wrote}; the rate is 0 if there is
---          no limiter
--- Safe to repeat. It reads about 1,000 entries at most, and changes no TTL.
-local config = redis.call('HMGET', KEYS[1], 'rate', 'interval', 'type', 'keepAliveTime')
-if not config[1] then
-  if redis.call('EXISTS', KEYS[1]) == 0 then return {0, 0, 0, 0, 0, 0, 0, 0} end
-  return redis.error_reply('WRONGTYPE The key stores something other than a rate limiter')
-end
+-- KEYS[7]  turns: string, "<next yield> <end of yield>" and then for each waiting client
+--          ";<claimant> <permits claimed> <permits collected> <expiry> <first request>".
+--          Times are Unix ms.
+-- KEYS[8]  origin: string, "<rate>/<interval>" if a constructor stored them, or "other"
+-- KEYS[9]  forgotten grants: string, the longest recent interval and then for each group
+--          ";<time of its newest grant> <permits>"
+-- ARGV[1]  the reply of settings.lua for a limiter that exists
+-- ARGV[2]  true: write any change; false: only if too many entries have expired for one call
+-- Reply    a table with the fields of the last statement
+-- Safe to repeat. It reads about 1,500 entries at most, and changes no TTL.
+local config = ARGV[1]
 -- Lua's numbers are exact up to 15 digits.
-local rate, interval = tonumber(string.match(config[1], '^%d+$') or 0), tonumber(string.match(config[2] or '', '^%d+$') or 0)
+local rate, interval = tonumber(string.match(config[1], '^%d+$') or 0), tonumber(string.match(config[2], '^%d+$') or 0)
 if rate < 1 or rate >= 1e15 or interval < 1 or interval >= 1e12 then
   return redis.error_reply('ERR the stored rate or interval must be a whole number, positive and of at most 15 or 12 digits')
 end
@@ -37,12 +38,12 @@ local function sum(members, from)
   return total
 end
 
-local found = tonumber(redis.call('GET', counter) or '')
+local grants = run('ratelimiter.grants', {counter, log}, 0, {}, 0)
+local found, newest = grants[1], grants[3]
 local stored = found
 -- SetRate cannot reach the counters of other clients, so each one adjusts its own.
 if stored and perClient then stored = stored + rate - (tonumber(redis.call('GET', KEYS[6]) or '') or rate) end
 local expired = redis.call('ZRANGEBYSCORE', log, '-inf', cutoff, 'LIMIT', 0, limit)
-local newest = redis.call('ZRANGE', log, -1, -1, 'WITHSCORES')[2]
 local allExpired = not newest or tonumber(newest) <= tonumber(cutoff)
 local free = allExpired and rate or stored and stored + sum(expired, 1)
 local more = not allExpired and #expired == limit
@@ -75,7 +76,12 @@ if newest and tonumber(newest) > future then
   end
 end
 
-local writes = more or ARGV[1] == '0' and (#expired > 0 or free ~= found or mergeAt)
+local writes = more or ARGV[2] and (#expired > 0 or free ~= found or mergeAt)
+local forgotten = not perClient and redis.call('GET', KEYS[9])
+if forgotten then
+  local unread = allExpired and #expired == limit and stored and rate - stored - sum(expired, 1) or 0
+  forgotten = run('ratelimiter.forgotten', KEYS, K, {forgotten, cutoff, writes and #expired or 0, unread, newest}, 0)
+end
 if writes then
   -- This write comes first, so that a user without the SET permission removes nothing. If
   -- a later command fails, the counter is too low rather than too high.
@@ -93,4 +99,10 @@ if writes then
   end
   if damaged or free ~= stored then redis.call('SET', counter, free, 'KEEPTTL') end
 end
-return {rate, interval, free, more and not mergeAt and 1 or 0, perClient and 1 or 0, tonumber(config[4] or 0) or 0, now, writes and 1 or 0}
+return {
+  rate = rate, interval = interval, perClient = perClient, keepAlive = tonumber(config[4] or 0) or 0,
+  free = free, more = more and not mergeAt, -- more entries may have expired
+  now = now, wrote = writes, -- now is the server's time in microseconds
+  -- Permits that count as free but are not, and when the first of them return, in Unix ms.
+  forgotten = forgotten and forgotten[1] or 0, forgottenUntil = forgotten and forgotten[2] + interval or 0,
+}

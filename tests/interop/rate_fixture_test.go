@@ -158,12 +158,14 @@ func (f *rateFixture) sharedKeys() []string {
 	return []string{f.name, f.key("value"), f.key("permits")}
 }
 
-// wantKeys checks the limiter's keys, except for receipts.
+// wantKeys checks the limiter's keys, except for receipts and the origin.
 func (f *rateFixture) wantKeys(want ...string) {
 	f.Helper()
 	got, err := f.deployment.serverOf(f.name).Do(f.Context(), "KEYS", "*"+f.name+"*").StringSlice()
 	f.must("KEYS", err)
-	got = slices.DeleteFunc(got, func(key string) bool { return strings.HasPrefix(key, "holdfast_done:") })
+	got = slices.DeleteFunc(got, func(key string) bool {
+		return strings.HasPrefix(key, "holdfast_done:") || key == f.key("holdfast_origin")
+	})
 	slices.Sort(got)
 	if want = slices.Sorted(slices.Values(want)); !slices.Equal(got, want) {
 		f.Errorf("keys: got %q, want %q", got, want)

@@ -26,6 +26,7 @@ var rateCases = []rateCase{
 	{"Java sets the rate", javaSetsTheRate},
 	{"Java updates the rate", javaUpdatesTheRate},
 	{"Go updates the rate", goUpdatesTheRate},
+	{"a constructor lowers the rate", constructorLowersTheRate},
 	{"Java releases", javaReleases},
 	{"delete", deleteFromEitherSide},
 	{"keep-alive from Go", keepAliveFromGo},
@@ -255,6 +256,22 @@ func goUpdatesTheRate(f *rateFixture) {
 	f.javaTries(4, false)
 	f.javaTries(3, true)
 	f.wantWeights("0 [1 3 5]")
+}
+
+// A constructor's lower rate applies to Java too. Once Java has set a rate, that one stays.
+func constructorLowersTheRate(f *rateFixture) {
+	f.goTries(f.limiter(9), 1, true)
+	f.goTries(f.limiter(3), 1, true)
+	f.javaTries(2, false)
+	f.javaTries(1, true)
+
+	f.wantJava("setRate", hourly(8), true)
+	for _, rate := range []int{3, 8, 1, 20} {
+		l := f.limiter(rate)
+		f.goTries(l, 2, true)
+		f.wantRate(l, "OVERALL", 8, time.Hour)
+	}
+	f.javaTries(1, false)
 }
 
 // Go can take the permits that Java releases, and they are not credited again on expiry.

@@ -185,6 +185,7 @@ func setsItsPermits(t *trial) bool {
 
 func raisesTheRate(t *trial) bool {
 	t.hold(t.otherUser())
+	t.WantError("SetRate", t.Client.RateLimiter("orders", 1, time.Minute).SetRate(t.Ctx(), 1, time.Minute), nil)
 	t.extraRate = 1
 	return t.wait(t.Ctx(), instant) == nil
 }

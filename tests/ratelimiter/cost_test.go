@@ -29,7 +29,7 @@ func TestRefusalsRarelyWrite(t *testing.T) {
 		writes  int
 	}{
 		"permanent":   {},
-		"idle expiry": {[]holdfast.LockOption{holdfast.WithIdleExpiry(time.Hour), holdfast.WithRateUpdate()}, 3 * 10},
+		"idle expiry": {[]holdfast.LockOption{holdfast.WithIdleExpiry(time.Hour), holdfast.WithRateUpdate()}, 4 * 10},
 	} {
 		t.Run(variant, func(t *testing.T) {
 			fixture.InVirtualTime(t, func(z *fixture.Env) {

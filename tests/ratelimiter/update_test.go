@@ -86,19 +86,13 @@ func TestCallersThatAlternateBetweenRatesAllGetTheirRefusal(t *testing.T) {
 	})
 }
 
-// Another process has just changed the interval, so the caller's own rate has to wait.
-func TestARequestWithinItsOwnRateWaitsForTheUpdate(t *testing.T) {
+// Another process has just changed the interval, and stored a rate below the request.
+func TestARequestWithinItsOwnRateIsGrantedImmediately(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		l, began := updating(z.Client, 60, time.Minute), time.Now()
+		l := updating(z.Client, 60, time.Minute)
 		mustAcquire(z, l, 1)
 		mustAcquire(z, updating(z.DirectClient(), 10, time.Second), 1)
-		z.WantError("TryAcquire", l.TryAcquire(z.Ctx(), 50, 0), holdfast.ErrNotAcquired)
-		before := z.CommandCount("evalsha")
-		mustAcquire(z, l, 50)
-		z.WantWithin(7*time.Second+slack, "Acquire", began)
-		if got := z.CommandCount("evalsha") - before; got > 10 {
-			z.Errorf("got %d requests, want about one per second", got)
-		}
+		z.WantError("TryAcquire", l.TryAcquire(z.Ctx(), 50, 0), nil)
 	})
 }
 

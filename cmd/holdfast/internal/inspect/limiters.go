@@ -125,7 +125,7 @@ func (r *Reader) recognizeLimiters(ctx context.Context, locks []Lock) error {
 
 // The auxiliary keys of a rate limiter. The group is its key, with a hash tag.
 var (
-	sharedLimiterKey    = regexp.MustCompile(`(?s)^(.*\{.*):(?:value|permits|holdfast_turns)$`)
+	sharedLimiterKey    = regexp.MustCompile(`(?s)^(.*\{.*):(?:value|permits|holdfast_(?:turns|origin|forgotten))$`)
 	perClientLimiterKey = regexp.MustCompile(`(?s)^(.*\{.*):(?:value|permits|holdfast_rate):[^:]+$`)
 )
 
