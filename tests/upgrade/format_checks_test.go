@@ -350,6 +350,9 @@ func checkValues(z *restored) {
 // constructor's.
 func checkRateLimiters(z *restored) {
 	claimed := z.Client.RateLimiter("claimed", 9, time.Second)
+	if z.format >= 9 { // another rate would replace the stored one
+		claimed = z.Client.RateLimiter("claimed", 5, time.Hour)
+	}
 	z.WantError("TryAcquire of claimed permits", claimed.TryAcquire(z.Ctx(), 1, 0), holdfast.ErrNotAcquired)
 	time.Sleep(10 * time.Second) // the claim expires
 
@@ -373,4 +376,22 @@ func checkRateLimiters(z *restored) {
 	}
 	time.Sleep(2 * time.Hour)
 	wantResult(z, "Delete after the idle time", false)(limiter.Delete(z.Ctx()))
+}
+
+func checkRateOrigins(z *restored) {
+	z.WantError("TryAcquire of the set rate", z.Client.RateLimiter("from-set-rate", 1, time.Hour).TryAcquire(z.Ctx(), 5, 0), nil)
+	l := z.Client.RateLimiter("from-constructor", 6, time.Hour)
+	z.WantError("TryAcquire of the rest", l.TryAcquire(z.Ctx(), 2, 0), nil)
+	z.WantError("TryAcquire of a forgotten grant", l.TryAcquire(z.Ctx(), 1, 0), holdfast.ErrNotAcquired)
+}
+
+func checkTwins(z *restored) {
+	if _, err := z.Client.Semaphore("twin").TryAcquire(z.Ctx(), 1, 0, 0); !strings.Contains(fmt.Sprint(err), "braces") {
+		z.Errorf("TryAcquire: got %v, want a refusal because of the twin", err)
+	}
+	time.Sleep(storedLease)
+	for _, name := range []string{"twin", "{twin}"} {
+		free, _, err := z.Client.Semaphore(name).Permits(z.Ctx())
+		wantResult(z, "free permits of "+name, 1)(free, err)
+	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // currentFormat is the stored format that this version writes.
-const currentFormat = 8
+const currentFormat = 9
 
 var recordAs = flag.String("record", "", "record the current format's snapshot, and name this `commit` in it")
 
@@ -45,6 +45,8 @@ var storedObjects = []struct {
 	{name: "values", since: 6, write: writeValues, check: checkValues},
 	{name: "rate limiters", since: 7, write: writeRateLimiters, check: checkRateLimiters},
 	{name: "epoch markers", since: 8, write: writeEpochMarkers, check: checkEpochMarkers},
+	{name: "origins of rates", since: 9, write: writeRateOrigins, check: checkRateOrigins},
+	{name: "twins", since: 9, write: writeTwins, check: checkTwins},
 }
 
 // This version continues from the keys of every stored format. It also continues from its

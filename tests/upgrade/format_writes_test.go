@@ -208,3 +208,18 @@ func writeRateLimiters(r *recorder) {
 	r.must(claimed.Acquire(r.Context(), 3))
 	r.queue(func(ctx context.Context) { _ = claimed.Acquire(ctx, 4) })
 }
+
+// writeRateOrigins also shortens an interval, which forgets a grant of 3.
+func writeRateOrigins(r *recorder) {
+	r.must(r.client.RateLimiter("from-set-rate", 5, time.Hour).SetRate(r.Context(), 5, time.Hour))
+	r.must(r.client.RateLimiter("from-constructor", 5, time.Hour).Acquire(r.Context(), 3))
+	time.Sleep(10 * time.Millisecond)
+	r.must(r.client.RateLimiter("from-constructor", 5, time.Millisecond).Acquire(r.Context(), 1))
+}
+
+func writeTwins(r *recorder) {
+	_, err := r.client.Semaphore("twin").TrySetPermits(r.Context(), 1)
+	r.must(err)
+	_, err = r.client.Semaphore("{twin}", holdfast.WithInitialPermits(1)).Acquire(r.Context(), 1, withStoredLease)
+	r.must(err)
+}
