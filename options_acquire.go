@@ -11,8 +11,18 @@ import (
 // Lock, Do or Acquire.
 type AcquireOption func(*locking.Acquire)
 
-// applyAcquireOptions returns the validated settings for the operation op on l.
+// applyAcquireOptions returns the validated settings for the operation op on l, which returns
+// a hold instead of running a function.
 func applyAcquireOptions(op string, l locking.Named, opts ...AcquireOption) (locking.Acquire, error) {
+	a, err := applyCallOptions(op, l, opts)
+	if err == nil && (a.Detached || a.LockDelay > 0) {
+		err = &LockError{Op: op, Name: l.Name(), Err: errOptionNeedsDo}
+	}
+	return a, err
+}
+
+// applyCallOptions returns the validated settings for the operation op on l.
+func applyCallOptions(op string, l locking.Named, opts []AcquireOption) (locking.Acquire, error) {
 	if len(opts) == 0 {
 		return locking.Acquire{}, nil // a escapes to the heap
 	}

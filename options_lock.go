@@ -99,8 +99,8 @@ func WithRenewedLease(lease time.Duration) LockOption {
 }
 
 // WithoutReentry makes a lock non-reentrant. Acquiring it with the context of one of its
-// holds returns [ErrDeadlock] immediately. You can then pass the hold's context to
-// concurrent goroutines without the risk that several of them enter the critical section.
+// holds returns [ErrDeadlock] immediately. No goroutine that gets the hold's context can
+// then enter the critical section alongside the holder.
 //
 // Reentry fails if the option is set on either the Lock that created the hold or the Lock
 // being called. RLock, FairLock, FencedLock and ReadWriteLock support this option. By

@@ -1,14 +1,15 @@
 -- Moves the lock from its owner to a placeholder ID that no client trusts or renews,
--- without freeing it. Used for transfers and for the minimum hold time.
+-- without freeing it. Used for transfers, the minimum hold time and the lock delay.
 -- KEYS[1]  lock: hash, owner -> hold count
 -- KEYS[2]  fair queue: list (only with "queue" below)
 -- ARGV[1]  owner
 -- ARGV[2]  placeholder ID
 -- ARGV[3]  lease, ms
--- ARGV[4]  "most" or "least": the lease is an upper or a lower bound for the TTL
+-- ARGV[4]  "most", "least" or "exact": the lease is a bound for the TTL, or the TTL itself
 -- ARGV[5]  PUBLISH, SPUBLISH or BOTH; empty: do not publish
 -- ARGV[6]  channel
 -- ARGV[7]  "queue": notify only the head of the queue, on channel .. head
+--          "write": the owner is the writer of a read/write lock
 -- Reply    {1, -1}  the ID has the lock
 --          {-1, 0}  neither the owner nor the ID has it
 -- Idempotent: a duplicate finds the ID and changes nothing.
@@ -20,8 +21,12 @@ if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then
   if redis.call('HEXISTS', KEYS[1], ARGV[2]) == 1 then return {1, -1} end
   return {-1, 0}
 end
-local lease, ttl = tonumber(ARGV[3]), redis.call('PTTL', KEYS[1])
-if ttl >= 0 then lease = math.max(1, ARGV[4] == 'most' and math.min(lease, ttl) or math.max(lease, ttl)) end
+local lease, bound, ttl = tonumber(ARGV[3]), ARGV[4], redis.call('PTTL', KEYS[1])
+-- Fields besides the mode and the writer are the writer's own reads, which rely on the TTL.
+if ARGV[7] == 'write' and redis.call('HLEN', KEYS[1]) > 2 then bound = 'least' end
+if ttl >= 0 and bound ~= 'exact' then
+  lease = math.max(1, bound == 'most' and math.min(lease, ttl) or math.max(lease, ttl))
+end
 redis.call('PEXPIRE', KEYS[1], lease) -- first: allowed when Redis is out of memory
 redis.call('HSET', KEYS[1], ARGV[2], '1')
 redis.call('HDEL', KEYS[1], ARGV[1])

@@ -8,7 +8,7 @@ import (
 )
 
 // A Goroutine tells goroutines apart for diagnostics, or is 0 if it is unknown. About one
-// pair of goroutines in 500,000 has the same value, so no lock may depend on it.
+// pair of goroutines in 500,000 has the same value, so locks use GoroutineID instead.
 type Goroutine uint32
 
 const goroutineValues = 1<<(32-placeBits) - 1
@@ -16,8 +16,11 @@ const goroutineValues = 1<<(32-placeBits) - 1
 // Goroutine returns the goroutine that made the call.
 func (s Site) Goroutine() Goroutine { return Goroutine(s >> placeBits) }
 
+// GoroutineID returns the runtime's ID of the current goroutine, which is never reused.
+func GoroutineID() int64 { return idReader()() }
+
 func currentGoroutine() Goroutine {
-	id := idReader()()
+	id := GoroutineID()
 	if id == 0 {
 		return 0
 	}

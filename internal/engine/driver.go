@@ -42,7 +42,8 @@ type Traits struct {
 	FairQueue FairQueueDriver
 	// ReadWrite makes the type one side of a read/write lock.
 	ReadWrite *ReadWriteSide
-	// PassOn supports GiveAway and a minimum hold time.
+	// PassOn supports the lock delay, so every exclusive lock needs it. Except for a
+	// read/write lock, it also supports GiveAway and WithMinHold.
 	PassOn holding.PassOnFunc
 	// Find detects a release that a failover has lost. A type needs it if a release also
 	// removes lasting state of an owner that does not hold the lock, which Renew ignores.

@@ -59,6 +59,9 @@ func (c *holdContext) Carried(owners []*holding.Owner) ([]*holding.Owner, holdin
 	return c.hold.appendOwners(owners), c.outer
 }
 
+// Hold implements holding.Carrier.
+func (c *holdContext) Hold() (holding.WorkHold, holding.Carrier) { return c.hold, c.outer }
+
 // appendOwners appends the owners of all live members, including those of quorum holds.
 func (h *Hold) appendOwners(owners []*holding.Owner) []*holding.Owner {
 	for _, m := range h.LiveMembers() {

@@ -2,6 +2,7 @@ package holding
 
 import (
 	"context"
+	"iter"
 
 	"github.com/holdfast-go/holdfast/internal/relay"
 )
@@ -11,6 +12,20 @@ import (
 type Carrier interface {
 	// Carried appends those owners, and also returns the next carrier or nil.
 	Carried(owners []*Owner) (all []*Owner, outer Carrier)
+	// Hold returns the hold that added them, and also the next carrier or nil.
+	Hold() (h WorkHold, outer Carrier)
+}
+
+// CarriedHolds returns the holds of a carrier, which may be nil, starting with the innermost.
+func CarriedHolds(innermost Carrier) iter.Seq[WorkHold] {
+	return func(yield func(WorkHold) bool) {
+		for carrier := innermost; carrier != nil; {
+			var h WorkHold
+			if h, carrier = carrier.Hold(); !yield(h) {
+				return
+			}
+		}
+	}
 }
 
 // CarrierKey is the key for which a Carrier returns itself.
@@ -22,17 +37,17 @@ func CarrierOf(ctx context.Context) Carrier {
 	return carrier
 }
 
-// An ownerContext is a context that carries one owner.
+// An ownerContext is a context that carries the owner of one hold.
 type ownerContext struct {
 	relay.Context
-	owner *Owner
+	hold  *Hold
 	outer Carrier
 }
 
 func (c *ownerContext) Value(key any) any {
 	switch key {
-	case c.owner.Resource.ContextKey:
-		return c.owner
+	case c.hold.owner.Resource.ContextKey:
+		return c.hold.owner
 	case CarrierKey{}:
 		return c
 	}
@@ -41,5 +56,8 @@ func (c *ownerContext) Value(key any) any {
 
 // Carried implements Carrier.
 func (c *ownerContext) Carried(owners []*Owner) ([]*Owner, Carrier) {
-	return append(owners, c.owner), c.outer
+	return append(owners, c.hold.owner), c.outer
 }
+
+// Hold implements Carrier.
+func (c *ownerContext) Hold() (WorkHold, Carrier) { return c.hold, c.outer }

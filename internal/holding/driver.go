@@ -38,12 +38,22 @@ type Driver interface {
 }
 
 // A PassOnFunc builds the operation that moves a lock from owner to the placeholder id,
-// which no client trusts or renews. Minimum hold times and GiveAway are built on it.
+// which no client trusts or renews. Minimum hold times, lock delays and GiveAway are built
+// on it.
 //
-// The move is atomic, so the lock is never free in between. The resulting TTL is at most
-// lease or, if atLeast is set, at least lease. The operation is idempotent. It replies
-// {StatusOK, PassedOn}, or {StatusNotHeld, 0} if neither owner nor id holds the lock.
-type PassOnFunc func(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op
+// The move is atomic, so the lock is never free in between. The operation is idempotent. It
+// replies {StatusOK, PassedOn}, or {StatusNotHeld, 0} if neither owner nor id holds the lock.
+type PassOnFunc func(key, owner, id string, lease time.Duration, bound TTLBound, publish string) script.Op
+
+// A TTLBound says how the lease of a PassOn changes the lock's TTL.
+type TTLBound string
+
+// The values are arguments of the script.
+const (
+	AtMost  TTLBound = "most"
+	AtLeast TTLBound = "least"
+	Exactly TTLBound = "exact"
+)
 
 // A FindFunc builds an operation that replies {StatusOK, 0} if Redis has state of owner
 // that a Release would remove, and otherwise {StatusNotHeld, 0}. It changes nothing, but
@@ -87,7 +97,7 @@ type Resource struct {
 	// The remaining fields come from the lock type's engine.Traits.
 	Kind      string
 	Driver    Driver
-	PassOn    PassOnFunc             // may be nil
+	PassOn    PassOnFunc             // nil unless the lock is exclusive
 	Find      FindFunc               // may be nil
 	OwnerID   func(id string) string // may be nil
 	Weight    int
@@ -98,16 +108,20 @@ type Resource struct {
 	ReleasedByID bool
 }
 
+// IsExclusive reports whether the lock has one owner at a time.
+func (r *Resource) IsExclusive() bool { return r.Sharing == ExclusiveHandoff || r.Sharing == Exclusive }
+
 // A Client is the state that all owners of one holdfast client share.
 type Client struct {
 	Backend    *backend.Backend
 	WaitQueues waitline.Queues[*Hold]
 	Advisory   advisory.Tracker
 
-	id       string // the prefix of every owner ID
-	number   atomic.Uint64
-	holders  holderIndex
-	releases releaseLog
+	id        string // the prefix of every owner ID
+	number    atomic.Uint64
+	holders   holderIndex
+	releases  releaseLog
+	workTimes WorkTimes
 }
 
 // NewClient returns a Client whose owner numbers start at first.

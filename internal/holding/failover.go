@@ -62,8 +62,8 @@ type pastRelease struct {
 func (p pastRelease) op(publish string) script.Op {
 	op := p.driver.Release(p.key, p.id, 0, publish)
 	if p.minHold != nil {
-		if rest := time.Until(p.minHold.until); rest > 0 {
-			op = p.minHold.passOn(p.key, p.id, p.minHold.placeholderID, rest, false, publish)
+		if passOn, lasts := p.minHold.op(p.key, p.id, publish); lasts {
+			op = passOn
 		}
 	}
 	if p.hasValue {
@@ -161,8 +161,9 @@ func (o *Owner) rememberIfReleased() (released bool) {
 	p := pastRelease{driver: r.Driver, find: r.Find, key: r.Key, id: o.ID, hasValue: r.HoldValue != ""}
 	o.mu.Lock()
 	released = len(o.holds) == 0 && !o.transferring && !o.transferred
-	if k := o.minHold; k != nil {
-		p.minHold = &minHold{passOn: k.passOn, until: k.until, placeholderID: o.placeholderID()}
+	if o.minHold != nil {
+		k := *o.minHold
+		p.minHold = &k
 	}
 	o.mu.Unlock()
 	if released {

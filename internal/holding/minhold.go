@@ -6,11 +6,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A minHold is the minimum hold time of an owner (WithMinHold): Redis must keep the lock
-// until then, even after the last Unlock.
+// A minHold is the minimum hold time of an owner, from WithMinHold or a lock delay: Redis
+// must keep the lock until then, even after the last Unlock.
 type minHold struct {
 	passOn        PassOnFunc // the lock type's
 	until         time.Time
+	isLockDelay   bool   // until is the end of a lock delay
 	placeholderID string // the ID that holds the lock after the last Unlock
 	passedOn      bool   // Redis has confirmed the move to placeholderID
 }
@@ -19,9 +20,11 @@ type minHold struct {
 // be held.
 func (o *Owner) extendMinHold(until time.Time) {
 	if o.minHold == nil {
-		o.minHold = &minHold{passOn: o.Resource.PassOn}
+		o.minHold = &minHold{passOn: o.Resource.PassOn, placeholderID: o.Resource.NewOwner(0).ID}
 	}
-	o.minHold.until = later(o.minHold.until, until)
+	if k := o.minHold; until.After(k.until) {
+		k.until, k.isLockDelay = until, false
+	}
 }
 
 // SetMinHold makes Redis keep the lock for at least d from now, however the owner ends.
@@ -43,20 +46,24 @@ func (o *Owner) finalOp(publish string) script.Op {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if k := o.minHold; k != nil && !k.passedOn {
-		if rest := time.Until(k.until); rest > 0 {
-			return o.KeepValue(k.passOn(o.Resource.Key, o.ID, o.placeholderID(), rest, false, publish))
+		if op, lasts := k.op(o.Resource.Key, o.ID, publish); lasts {
+			return o.KeepValue(op)
 		}
 	}
 	return o.KeepValue(o.Resource.Driver.Release(o.Resource.Key, o.ID, 0, publish))
 }
 
-// placeholderID returns the placeholder for the owner's minimum hold time. o.mu must be
-// held.
-func (o *Owner) placeholderID() string {
-	if o.minHold.placeholderID == "" {
-		o.minHold.placeholderID = o.Resource.NewOwner(0).ID // only the ID is used
+// op returns the PassOn for the rest of the minimum hold time, or false if that has passed.
+// Every lease covers WithMinHold, but a lock delay may outlast the lease.
+func (k *minHold) op(key, owner, publish string) (op script.Op, lasts bool) {
+	switch rest := time.Until(k.until); {
+	case rest <= 0:
+		return op, false
+	case k.isLockDelay:
+		return k.passOn(key, owner, k.placeholderID, rest+placeholderMargin, Exactly, publish), true
+	default:
+		return k.passOn(key, owner, k.placeholderID, rest, AtMost, publish), true
 	}
-	return o.minHold.placeholderID
 }
 
 // recordFinalReply records whether the reply to finalOp confirms a PassOn.
@@ -66,7 +73,12 @@ func (o *Owner) recordFinalReply(reply ReleaseReply) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.minHold != nil { // nil after a GiveAway without a minimum hold time
-		o.minHold.passedOn = true
+	k := o.minHold // nil after a GiveAway without a minimum hold time
+	if k == nil || k.passedOn {
+		return
+	}
+	k.passedOn = true
+	if k.isLockDelay && !o.transferring {
+		o.scheduleDelayEnd()
 	}
 }

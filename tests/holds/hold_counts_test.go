@@ -93,11 +93,12 @@ func TestTheClientsHoldCountOverridesAModifiedCountInRedis(t *testing.T) {
 	})
 }
 
-// An owner has one command in flight, so 500 reentries of 4 ms need longer than their wait.
+// An owner has one command in flight, so 500 concurrent reads of 4 ms need longer than their wait.
 func TestReentriesThatTimeOutBehindEachOtherSaySo(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.DistantClient(4 * time.Millisecond)
-		for _, l := range []holdfast.Lock{c.RLock("orders"), c.MultiLock(c.RLock("a"), c.RLock("b"))} {
+		read := func(name string) holdfast.Lock { return c.ReadWriteLock(name).ReadLock() }
+		for _, l := range []holdfast.Lock{read("orders"), c.MultiLock(read("a"), read("b"))} {
 			outer := z.MustLock(l)
 			var calls []*fixture.Waiter
 			for range 500 {

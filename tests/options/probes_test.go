@@ -44,6 +44,18 @@ func staysBusyAfterUnlock(t *trial) bool {
 	return !isFreeForOthers(t)
 }
 
+func outlivesItsCaller(t *trial) bool {
+	ctx, cancel := context.WithCancel(t.Ctx())
+	defer cancel()
+	return t.do(ctx, func(ctx context.Context) error { cancel(); return ctx.Err() }) == nil
+}
+
+func staysBusyLongAfterAnInterruption(t *trial) bool {
+	t.WantError("Do", t.do(t.Ctx(), func(context.Context) error { return context.Canceled }), context.Canceled)
+	time.Sleep(time.Second)
+	return !isFreeForOthers(t)
+}
+
 func leavesNoKeys(t *trial) bool {
 	t.holdAndUnlock()
 	time.Sleep(2 * time.Minute)

@@ -67,6 +67,17 @@ func (u *user) lock(kind, name string) holdfast.Lock {
 	}
 }
 
+// do runs work under "orders". The type must have holds.
+func (u *user) do(ctx context.Context, work func(context.Context) error) error {
+	switch c, one := u.clients[0], holdfast.WithInitialPermits(1); u.kind {
+	case semaphore:
+		return c.Semaphore("orders", one).Do(ctx, 1, work, u.callOpts...)
+	case permits:
+		return c.PermitSemaphore("orders", one).Do(ctx, 1, work, u.callOpts...)
+	}
+	return u.lock(u.kind, "orders").Do(ctx, work, u.callOpts...)
+}
+
 // acquire makes name busy. It returns no hold for a latch or a rate limiter.
 func (u *user) acquire(ctx context.Context, name string) (holdfast.Hold, error) {
 	c, opts := u.clients[0], u.lockOpts

@@ -1,0 +1,70 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/telemetry"
+)
+
+// This file makes a reentrant call wait for the other goroutines that share its hold. See
+// holding.Section.
+
+// sectionBusy is the cause in the error of a call whose wait ended behind such a goroutine.
+const sectionBusy = "another goroutine has reentered the hold; only if this call is nested in that one, pass that hold's context"
+
+// reenterInTurn is reenter for a call that first waits until o's other reentrant holds have
+// ended, except for those in which it is nested.
+func (a *acquisition) reenterInTurn(o *holding.Owner) (result outcome) {
+	chain := o.Sections()
+	if chain == nil {
+		return a.reenter(o)
+	}
+	section := holding.NewSection(a.ctx, chain)
+	if err := a.enter(a.waitCtx, section, a.span); err != nil {
+		return failedWith(err)
+	}
+	defer func() { // also runs if the caller's tracer or back-off policy panics
+		if result.hold != nil {
+			result.hold.SetSection(section)
+		} else {
+			section.Leave()
+		}
+	}()
+	return a.reenter(o)
+}
+
+// enter enters section before waitCtx is done, or returns the error of the call.
+func (a *acquisition) enter(waitCtx context.Context, section *holding.Section, span telemetry.Acquire) error {
+	if section.TryEnter() {
+		return nil
+	}
+	if !a.singleAttempt {
+		span.Waiting()
+		a.shortWait.EndFirstAttempt()
+		if section.Enter(waitCtx, a.backend.Closed) {
+			return nil
+		}
+	}
+	if section.IsStalled() {
+		return a.backend.FinalError(a.ctx, backend.Failure{Err: ownerBusyError{}, Confirmed: true})
+	}
+	busy := backend.WithContextError(a.ctx, backend.BusyError(time.Time{}, sectionBusy))
+	return a.backend.FinalError(a.ctx, backend.Failure{Busy: busy})
+}
+
+// Enter enters the section of the multi or quorum lock call to which c belongs, or returns the
+// error of that call. waitCtx and span are those of the whole call.
+func (c *Claim) Enter(waitCtx context.Context, section *holding.Section, span telemetry.Acquire) error {
+	return c.a.enter(waitCtx, section, span)
+}
+
+// Sections returns the chain of the owner that c reenters, or nil if it need not take turns.
+func (c *Claim) Sections() *holding.Sections {
+	if c.reentry == nil {
+		return nil
+	}
+	return c.reentry.o.Sections()
+}

@@ -1,0 +1,66 @@
+package holding
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// This file keeps an exclusive lock for a moment after its work was interrupted, because the
+// last write of that work may still take effect. Chubby and Consul call this a lock delay.
+//
+// The delay is a minimum hold time that counts from the end of the work, so the owner's last
+// release moves the lock to a placeholder whose TTL is the rest of the delay (minhold.go). No
+// client trusts the lock from that release until the placeholder is gone:
+//
+//   - If the reply is lost, the rollback repeats the move while the delay lasts, and releases
+//     the owner afterwards. A duplicate finds the placeholder and changes nothing.
+//   - A renewal that is still in flight does not find the owner, so it cannot raise the TTL.
+//   - If the process is paused or killed, or its client is closed, the placeholder expires.
+//   - Otherwise the client releases the placeholder when the delay ends. Its ID is never used
+//     again, so that release cannot affect a later holder, however late it is.
+//   - Redisson sees an ordinary owner. Its waiters need the notification of that release,
+//     because the move wakes only one of them in each process.
+//
+// A hold that is already lost gets no delay, because its lock is gone or is being released.
+
+const (
+	// placeholderMargin keeps the placeholder in Redis until its release arrives, so that the
+	// release notifies the waiters.
+	placeholderMargin = 10 * time.Millisecond
+	// placeholderRetries is how long a failed release of the placeholder is repeated.
+	placeholderRetries = 100 * time.Millisecond
+)
+
+// DelayRelease implements WorkHold.
+func (h *Hold) DelayRelease(delay time.Duration) {
+	h.section.DelayLeave(delay)
+	o := h.owner
+	if !o.Resource.IsExclusive() {
+		return
+	}
+	end := time.Now().Add(delay)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.endCause == nil {
+		o.extendMinHold(end)
+		o.minHold.isLockDelay = o.minHold.isLockDelay || o.minHold.until.Equal(end)
+	}
+}
+
+// A delayTimer releases a placeholder when the lock delay ends.
+type delayTimer struct {
+	placeholder *Owner
+	entry       watchdog.Entry
+}
+
+// scheduleDelayEnd starts the delayTimer once Redis has confirmed the move. o.mu must be held.
+func (o *Owner) scheduleDelayEnd() {
+	t := &delayTimer{placeholder: &Owner{
+		Resource: o.Resource, backend: o.backend, ID: o.minHold.placeholderID, lease: placeholderRetries,
+	}}
+	watchdog.ScheduleTimer(o.backend.Watchdog, &t.entry, t, o.minHold.until)
+}
+
+// Fire implements watchdog.Timer.
+func (t *delayTimer) Fire() { t.placeholder.StartRollback() }

@@ -1,0 +1,41 @@
+package mutations
+
+// Bugs in the lock delay, in detached work and in the turns of reentrant goroutines.
+var work = []Mutation{
+	mutate("lock delay: none after a driver's own error", "TestInterruptedWorkKeepsTheLockForTheDelay",
+		"internal/engine/do.go", "case !limit.interrupted(held, result):", "case !errors.Is(result, context.Canceled):"),
+	mutate("lock delay: a deadline counts only after its timer", "TestOnlyInterruptedWorkHasADelay/a_connection",
+		"internal/engine/do.go", "!l.deadline.IsZero() &&", "false &&"),
+	mutate("lock delay: the lease limits it", "TestOnlyInterruptedWorkHasADelay/a_delay_beyond",
+		"internal/holding/minhold.go", "rest+placeholderMargin, Exactly", "rest+placeholderMargin, AtMost"),
+	mutate("lock delay: the lease remains after an exit", "TestTheDelayEndsOnTimeIfTheProcessExits",
+		"internal/holding/minhold.go", "rest+placeholderMargin, Exactly", "rest+placeholderMargin, AtLeast"),
+	mutate("lock delay: its end is not published", "TestTheEndOfTheDelayIsPublished",
+		"internal/holding/minhold.go", "o.scheduleDelayEnd()", ""),
+	mutate("lock delay: it shortens the lease of the writer's reader", "TestTheDelayOfAWriterKeepsItsOwnReader",
+		"rlock/pass_on.lua", "then bound = 'least' end", "then end"),
+	mutate("lock delay: a closed group has none", "TestWorkThatCloseInterruptsHasTheDelay/multi",
+		"internal/group/work.go", "slices.Concat(h.members, h.unreleased)", "slices.Clone(h.members)"),
+	mutate("lock delay: the next reentry ignores it", "TestTheNextReentryWaitsForTheDelayOfInterruptedWork",
+		"internal/holding/section.go", "delay > 0 {", "delay < 0 {"),
+	mutate("lock delay: it ignores slow work", "TestTheDelayOfAnOverloadedLockFollowsItsWork",
+		"internal/holding/work_times.go", "max(worked, longest-longest/workTimeDecay)", "longest-longest/workTimeDecay"),
+
+	mutate("detached work: an enclosing loss is ignored", "TestTheLossOfAnEnclosingHoldCancelsDetachedWork",
+		"internal/holding/work.go", "if !errors.Is(cause, locking.ErrUnlocked) {", "if errors.Is(cause, locking.ErrClosed) {"),
+	mutate("detached work: an enclosing unlock cancels it", "TestTheUnlockOfAnEnclosingHoldDoesNotCancelDetachedWork",
+		"internal/holding/work.go", "if !errors.Is(cause, locking.ErrUnlocked) {", "if !errors.Is(cause, locking.ErrDeadlock) {"),
+
+	mutate("sections: every reentry counts as nested", "TestGoroutinesThatReenterOneHoldTakeTurns",
+		"internal/holding/section.go", "s.goroutine == outer.goroutine", "true"),
+	mutate("sections: a goroutine waits for itself", "TestGoroutinesThatReenterOneHoldTakeTurns",
+		"internal/holding/section.go", "s.goroutine == outer.goroutine", "false"),
+	mutate("sections: the context does not nest", "TestGoroutinesOfAReentrantCallAreNestedInIt",
+		"internal/holding/section.go", "h.Section() == outer", "h.Section() == s"),
+	mutate("sections: an outage looks like a busy lock", "TestReentriesThatWaitBehindEachOtherReportAnOutage",
+		"internal/engine/section.go", "if section.IsStalled() {", "if false {"),
+	mutate("sections: a multi lock keeps its turn while it waits", "TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks",
+		"multilock/acquisition.go", "section.Leave() //", "//"),
+	mutate("sections: a quorum has only those of its owners", "TestReentriesOfAQuorumLockTakeTurnsAfterAllMembersWereReplaced",
+		"internal/group/work.go", "chains = append(chains, &outer.sections)", ""),
+}
