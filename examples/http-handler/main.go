@@ -58,29 +58,24 @@ func main() {
 }
 
 func pay(w http.ResponseWriter, r *http.Request, order holdfast.Lock, charge func(context.Context) error) {
-	hold, err := order.TryLock(r.Context(), time.Second, 0) // a disconnect ends the wait
-	if errors.Is(err, holdfast.ErrNotAcquired) {
-		w.Header().Set("Retry-After", "1")
-		http.Error(w, "the order is busy", http.StatusConflict)
-		return
-	} else if err != nil { // usually ErrUnavailable
-		log.Print(err)
-		http.Error(w, "try again later", http.StatusServiceUnavailable)
-		return
-	}
-	defer hold.Unlock(r.Context())                                 // in case charge panics
-	err = charge(hold.Context(context.WithoutCancel(r.Context()))) // canceled only by a loss
-	if unlockErr := hold.Unlock(r.Context()); errors.Is(unlockErr, holdfast.ErrLost) {
-		err = errors.Join(err, unlockErr)
-	} else if unlockErr != nil {
-		log.Print(unlockErr) // not a failure of the charge; the client retries the release
-	}
-	if err != nil { // the charge may have been made, so do not invite a retry
+	started := false
+	err := order.Do(r.Context(), func(ctx context.Context) error {
+		started = true
+		return charge(ctx)
+	}, holdfast.WithWait(time.Second), holdfast.WithDetachedWork())
+	switch {
+	case err == nil:
+		fmt.Fprintln(w, "paid")
+	case started: // the charge may have been made, so do not invite a retry
 		log.Print(err)
 		http.Error(w, "check the order before you pay again", http.StatusInternalServerError)
-		return
+	case errors.Is(err, holdfast.ErrNotAcquired):
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, "the order is busy", http.StatusConflict)
+	default: // usually ErrUnavailable
+		log.Print(err)
+		http.Error(w, "try again later", http.StatusServiceUnavailable)
 	}
-	fmt.Fprintln(w, "paid")
 }
 
 // chargeOnce charges an order unless it is already paid. A Redis set stands in for your

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"log"
 	"os"
 	"os/signal"
@@ -31,19 +30,8 @@ func main() {
 	}
 }
 
-func runToCompletion(ctx context.Context, lock holdfast.Lock, work func(context.Context) error) (err error) {
-	hold, err := lock.Lock(ctx) // canceling ctx ends the wait
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if unlockErr := hold.Unlock(ctx); errors.Is(unlockErr, holdfast.ErrLost) {
-			err = errors.Join(err, unlockErr)
-		} else if unlockErr != nil {
-			log.Print(unlockErr) // not a failure of the work; the client retries the release
-		}
-	}()
-	return work(hold.Context(context.WithoutCancel(ctx))) // canceled only by a loss
+func runToCompletion(ctx context.Context, lock holdfast.Lock, work func(context.Context) error) error {
+	return lock.Do(ctx, work, holdfast.WithDetachedWork()) // only a loss cancels the work
 }
 
 func report(ctx context.Context) error {

@@ -8,7 +8,6 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -104,34 +103,14 @@ func TestACancellationDuringTheCommitDoesNotReleaseTheLock(t *testing.T) {
 	})
 }
 
-func TestADeadlineEndsTheWaitForTheLockAndForTheDatabase(t *testing.T) {
-	for _, slow := range []string{"lock", "database"} {
-		withLock(t, func(t *testing.T, lock holdfast.Lock) {
-			if slow == "lock" {
-				holdfasttest.Busy(t, lock)
-			}
-			request, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			server := &fakeServer{beginTime: time.Hour}
-			err := server.transact(request, lock, func() { t.Errorf("slow %s: the work ran", slow) })
-			if !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("slow %s: got %v, want DeadlineExceeded", slow, err)
-			}
-		})
-	}
-}
-
-// The rollback does not wait for the work to return, because it frees the database's locks.
-func TestACancellationBeforeTheCommitRollsBack(t *testing.T) {
+func TestADeadlineEndsTheWaitForTheLock(t *testing.T) {
 	withLock(t, func(t *testing.T, lock holdfast.Lock) {
-		server := new(fakeServer)
-		request, disconnect := context.WithCancel(t.Context())
-		err := server.transact(request, lock, func() {
-			disconnect()
-			server.wantRollback(t)
-		})
-		if !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v, want Canceled", err)
+		holdfasttest.Busy(t, lock)
+		request, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err := new(fakeServer).transact(request, lock, func() { t.Error("the work ran") })
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want DeadlineExceeded", err)
 		}
 	})
 }
@@ -147,49 +126,17 @@ func TestALossBeforeTheCommitRollsBack(t *testing.T) {
 	})
 }
 
-// A lateContext never starts the functions of context.AfterFunc. It prolongs the moment
-// in which a context is already done, but has not yet notified its children.
-type lateContext struct{ context.Context }
-
-func (lateContext) Value(any) any                { return nil } // hides the embedded context
-func (lateContext) AfterFunc(func()) func() bool { return func() bool { return true } }
-
-// A lateLock passes a lateContext to its function.
-type lateLock struct{ baseLock }
-
-type baseLock = holdfast.Lock
-
-func (l lateLock) Do(ctx context.Context, fn func(context.Context) error, opts ...holdfast.AcquireOption) error {
-	return l.baseLock.Do(ctx, func(ctx context.Context) error { return fn(lateContext{ctx}) }, opts...)
-}
-
-func TestACancellationThatHasNotPropagatedRollsBack(t *testing.T) {
-	withLock(t, func(t *testing.T, lock holdfast.Lock) {
-		server := new(fakeServer)
-		request, disconnect := context.WithCancel(t.Context())
-		if err := server.transact(request, lateLock{lock}, disconnect); !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v, want Canceled", err)
-		}
-		server.wantRollback(t)
-	})
-}
-
-// The timeout starts after the work. Its error is not that of a context, which a caller
-// would take for a rollback.
-func TestTheCommitHasATimeoutOfItsOwn(t *testing.T) {
-	withLock(t, func(t *testing.T, lock holdfast.Lock) {
-		server := &fakeServer{commitTime: time.Hour}
-		var commitStart time.Time
-		err := server.transact(t.Context(), lock, func() {
-			time.Sleep(time.Minute)
-			commitStart = time.Now()
+func TestAHungDatabaseTimesOutAndStartsTheLockDelay(t *testing.T) {
+	for _, server := range []*fakeServer{{beginTime: time.Hour}, {commitTime: time.Hour}} {
+		withLock(t, func(t *testing.T, lock holdfast.Lock) {
+			start := time.Now()
+			err := server.transact(t.Context(), lock, func() {})
+			if got := time.Since(start); got != 30*time.Second || !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v after %v, want DeadlineExceeded after 30s", err, got)
+			}
+			if locked, err := lock.IsLocked(t.Context()); !locked {
+				t.Errorf("IsLocked: got false, %v, want true", err)
+			}
 		})
-		if got, want := time.Since(commitStart), 10*time.Second; got != want {
-			t.Errorf("got a result %v after the work, want %v", got, want)
-		}
-		const want = "may still take effect"
-		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, context.Canceled) {
-			t.Errorf("got %v, want %q and no match for Canceled", err, want)
-		}
-	})
+	}
 }
