@@ -27,6 +27,10 @@ rm "$scratch/base/tests/internal/fixture/conformance.go"
 if ! grep -q WithFailoverGrace "$scratch/base/options.go"; then # any option without an effect will do
 	sed s/WithFailoverGrace/WithRecoveryDelay/ tests/internal/fixture/grace.go >"$scratch/base/tests/internal/fixture/grace.go"
 fi
+if ! grep -qr --include='*.go' 'func WithLockDelay' "$scratch/base"; then
+	sed 's/holdfast.WithLockDelay(0)//' tests/internal/fixture/lock_delay.go >"$scratch/base/tests/internal/fixture/lock_delay.go"
+	rm "$scratch/base/tests/progress/interrupted_test.go"
+fi
 GOWORK=off "$go" -C "$scratch/base/tests" test -mod=mod -vet=off -c -o "$scratch/base.test" ./progress
 cd tests/progress
 "$go" test -vet=off -c -o "$scratch/new.test" .

@@ -3,6 +3,7 @@ package progress
 import (
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -155,6 +156,10 @@ func (r *run) makeCall(c *call) {
 		c.work, c.waited.to = r.hold, r.now()
 		return
 	}
+	if lockDelay != "" && (r.isApplication() || r.isOrdinary() && r.members > 0) && !r.nested {
+		r.callDo(ctx, c, options)
+		return
+	}
 	lockCtx, cancelLock := context.WithCancel(ctx)
 	defer cancelLock()
 	h, err := r.open(c)(lockCtx, options...)
@@ -177,8 +182,36 @@ func (r *run) makeCall(c *call) {
 	}
 }
 
+// lockDelay makes the applications call Do, with the "default" lock delay or with one of "0".
+// If it is empty, they call Lock and Unlock, which have none.
+var lockDelay = os.Getenv("LOCK_DELAY")
+
+func (r *run) callDo(ctx context.Context, c *call, options []holdfast.AcquireOption) {
+	if lockDelay == "0" {
+		options = append(options, fixture.WithoutLockDelay...)
+	}
+	started := false
+	err := r.openNames(r.fleet[c.client], c.names).Do(ctx, func(context.Context) error {
+		started, c.waited.to = true, r.now()
+		r.doWork(ctx, c)
+		if c.unlocked = r.now(); c.abandoned {
+			return ctx.Err()
+		}
+		return nil
+	}, options...)
+	switch {
+	case !started:
+		c.waited.to, c.err = r.now(), err
+	case errors.Is(err, holdfast.ErrLost):
+		r.checkUnlock(err, c)
+	}
+}
+
 func (r *run) unlock(h holdfast.Hold, c *call) {
-	err := h.Unlock(r.Context())
+	r.checkUnlock(h.Unlock(r.Context()), c)
+}
+
+func (r *run) checkUnlock(err error, c *call) {
 	switch {
 	case r.kind.isQuorum() && r.stalled.contains(r.now()) && errors.Is(err, holdfast.ErrUnavailable):
 		// A quorum lock waits only briefly for its servers, so a stall can outlast its Unlock.
