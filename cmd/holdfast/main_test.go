@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	clitest.Main(m, func(args []string) int { return run(args, os.Stdout, os.Stderr) })
+	clitest.Main(m, func([]string) int { main(); return 0 })
 }
 
 func TestHelpVersionAndUsageErrorsHaveTheirExitStatus(t *testing.T) {
@@ -59,6 +60,14 @@ func runCLI(t *testing.T, url string, args ...string) (status int, stdout, stder
 	p := clitest.Start(t, append(args[:1:1], append([]string{"--redis", url}, args[1:]...)...)...)
 	status = p.Status(30 * time.Second)
 	return status, p.Output(), p.Stderr.String()
+}
+
+// startWithEnv starts the command with additional environment variables.
+func startWithEnv(t *testing.T, env []string, args ...string) *clitest.Program {
+	t.Helper()
+	cmd := exec.Command(os.Args[0], args...)
+	cmd.Env = append(os.Environ(), env...)
+	return clitest.StartCommand(t, clitest.OutputFile(t), cmd)
 }
 
 // want checks that a command exited with status, and that text contains all parts.

@@ -155,9 +155,6 @@ func (o *options) checkURL(url string) error {
 	if err != nil {
 		return err
 	}
-	if connection.LacksHost(url) {
-		o.warn("%s has no host; using localhost", connection.Redact(url))
-	}
 	return rdb.Close()
 }
 

@@ -55,15 +55,29 @@ func TestADatabaseOfADetectedClusterIsRefused(t *testing.T) {
 	want(t, "database 0", status, cli.ExitOK, stderr)
 }
 
-// The CLI warns if a URL has no host, and if --quorum overrides --redis. The quorum file
-// may have a byte order mark, comments and CRLF line endings.
-func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
+// The port is that of the test's server, so a URL that meant localhost would succeed.
+func TestAURLWithoutAHostIsRefusedWhereverItIsGiven(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	status, _, stderr := runCLI(t, fmt.Sprint("redis://:", s.Port), "ls")
-	want(t, "no host", status, cli.ExitOK, stderr, "using localhost")
+	url := "redis://" + strings.TrimPrefix(s.Addr(), "127.0.0.1")
+	for name, p := range map[string]*clitest.Program{
+		"flag":        clitest.Start(t, "run", "a", "--redis", url, "--", "true"),
+		"environment": startWithEnv(t, []string{"REDIS_URL=" + url}, "ls"),
+		"quorum file": clitest.Start(t, "run", "a", "--quorum", quorumFile(t, url), "--", "true"),
+	} {
+		want(t, name, p.Status(redistest.HangTimeout), cli.ExitUsage, p.Stderr.String(), "needs a host")
+	}
+	status, _, stderr := runCLI(t, s.Addr(), "run", "a", "redis:://"+s.Addr(), "--", "true")
+	want(t, "without --redis", status, cli.ExitUsage, stderr, "is a Redis URL")
+}
+
+// The CLI warns if --quorum overrides --redis. The quorum file may have a byte order mark,
+// comments and CRLF line endings.
+func TestAnIgnoredServerIsReported(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
 	file := quorumFile(t, fmt.Sprintf("\ufeff%s  # eu-1\r\n%s\r\n%s", s.Addr(), redistest.Start(t).Addr(), redistest.Start(t).Addr()))
-	status, _, stderr = runCLI(t, s.Addr()+"/3", "run", "a", "--quorum", file, "--", "true")
+	status, _, stderr := runCLI(t, s.Addr()+"/3", "run", "a", "--quorum", file, "--", "true")
 	want(t, "--quorum", status, cli.ExitOK, stderr, "--redis is ignored")
 }
 

@@ -51,7 +51,9 @@ var commentPattern = regexp.MustCompile(`(^|\s)#.*`)
 // readServerList returns the non-empty lines of a --quorum file, without comments.
 func readServerList(name string) (all []string, err error) {
 	f, err := os.Open(name)
-	if err != nil {
+	if err != nil && strings.Contains(name, "@") { // it may be a URL without a scheme
+		return nil, fmt.Errorf("--quorum takes a file: open %s: %w", quotedWord(name), errors.Unwrap(err))
+	} else if err != nil {
 		return nil, err
 	}
 	defer f.Close()

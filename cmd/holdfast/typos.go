@@ -183,7 +183,7 @@ func (l commandLine) checkDuration(f givenFlag, i int) error {
 }
 
 var (
-	redisURL = regexp.MustCompile(`(?i)^(rediss?|valkeys?|unix)://`)
+	redisURL = regexp.MustCompile(`(?i)^(rediss?|valkeys?|unix):*//`)
 	// pastedFlag matches a flag that pflag does not recognize as one, because it has a
 	// typographic dash or follows an invisible character.
 	pastedFlag = regexp.MustCompile(`^[\s\pZ\p{Cf}]*[\p{Pd}\x{2212}]+([a-zA-Z][a-zA-Z-]*)?(=.*)?$`)
@@ -212,7 +212,8 @@ func (l commandLine) checkWord(i int) error {
 		}
 	case joined != nil && suggestFlag(l.cmd, joined[2]) != "":
 		return fmt.Errorf("the space in %s is not an ordinary space; type it again", quotedWord(word))
-	case redisURL.MatchString(word) && !strings.HasSuffix(word, "*") && l.takesNames() && l.canSpare(1):
+	case redisURL.MatchString(word) && !strings.HasSuffix(word, "*") && l.takesNames() &&
+		(l.canSpare(1) || connection.HidePassword(word) != word):
 		return fmt.Errorf("%s is a Redis URL; put --redis before it", quotedWord(word))
 	case strings.HasSuffix(word, ",") && hasNext:
 		return fmt.Errorf("%s ends with a comma; separate names with spaces, not commas", quotedWord(word))

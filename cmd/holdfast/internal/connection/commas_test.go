@@ -39,8 +39,8 @@ func TestStrayCommasAndSpacesBetweenHostsAreIgnored(t *testing.T) {
 			got = fmt.Sprint("cluster ", rdb.Options().Addrs)
 		}
 		_ = rdb.Close()
-		if got != want || LacksHost(url) {
-			t.Errorf("%q: got %q (lacks a host: %v), want %q", url, got, LacksHost(url), want)
+		if got != want {
+			t.Errorf("%q: got %q, want %q", url, got, want)
 		}
 	}
 }

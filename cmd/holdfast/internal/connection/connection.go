@@ -236,7 +236,7 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 		}
 		options, err := redis.ParseClusterURL(parsed)
 		if err != nil {
-			return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
+			return nil, parameterError(raw, err)
 		}
 		options.DialTimeout, options.DialerRetries = dialTimeoutOrDefault(options.DialTimeout), 1
 		if s.addrs != nil {
@@ -249,7 +249,7 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 	if isSentinel(parsed) {
 		options, err := redis.ParseFailoverURL(parsed)
 		if err != nil {
-			return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
+			return nil, parameterError(raw, err)
 		}
 		if options.RouteByLatency || options.RouteRandomly { // NewFailoverClient would panic
 			return nil, fmt.Errorf("cannot use %s: route_by_latency and route_randomly send commands to replicas",
@@ -263,7 +263,7 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 	}
 	options, err := redis.ParseURL(parsed)
 	if err != nil {
-		return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
+		return nil, parameterError(raw, err)
 	}
 	options.DialTimeout, options.DialerRetries = dialTimeoutOrDefault(options.DialTimeout), 1
 	return redis.NewClient(options), nil

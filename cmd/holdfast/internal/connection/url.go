@@ -5,11 +5,17 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+)
+
+var (
+	errNoHost    = errors.New("it needs a host, as in localhost:6379/0")
+	errMalformed = errors.New("expected the form redis://user:password@host:port/0")
 )
 
 // withScheme returns an address with a scheme that go-redis knows. The default is redis,
@@ -33,12 +39,17 @@ func parseURL(raw string) (string, error) {
 		return "", errors.New("it is empty")
 	}
 	if isNumber(strings.TrimPrefix(raw, "/")) {
-		return "", errors.New("it needs a host, as in localhost:6379/0")
+		return "", errNoHost
 	}
 	scheme, rest, _ := strings.Cut(withScheme(raw), "://")
 	before, hosts, after := splitHosts(rest)
-	if strings.ContainsAny(before, "/?#") {
+	switch {
+	case scheme != "redis" && scheme != "rediss" && scheme != "unix": // "redis:://" would mean localhost
+		return "", errors.New("its scheme must be redis://, rediss://, valkey://, valkeys:// or unix://")
+	case strings.ContainsAny(before, "/?#"):
 		return "", errors.New(`a "/", "?", "#" or "@" in a user name or password must be written as %2F, %3F, %23 or %40`)
+	case hasStrayPassword(rest):
+		return "", errors.New("its password is misplaced; write redis://user:password@host:port/0")
 	}
 	first, others := hosts, listHosts(hosts)
 	if len(others) > 0 {
@@ -48,7 +59,7 @@ func parseURL(raw string) (string, error) {
 	}
 	u, err := url.Parse(scheme + "://" + before + first + after)
 	if err != nil {
-		return "", errors.New("expected the form redis://user:password@host:port/0")
+		return "", errMalformed
 	}
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -83,10 +94,23 @@ func listHosts(hosts string) (list []string) {
 
 func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
 
+var addressPattern = regexp.MustCompile(`^(?:\[[^]]+]|[^\s:=&;]+)(?::(\d*))?$`)
+
+// isAddress reports whether text is a host with an optional port.
+func isAddress(text string) bool {
+	parts := addressPattern.FindStringSubmatch(text)
+	if parts == nil { // go-redis also accepts an IPv6 address and a port without brackets
+		colon := strings.LastIndexByte(text, ':')
+		return colon > 0 && net.ParseIP(text[:colon]) != nil && isNumber(text[colon+1:])
+	}
+	_, err := strconv.ParseUint("0"+parts[1], 10, 16)
+	return err == nil
+}
+
 // checkAddress refuses parts of a URL that go-redis would drop or replace by a default.
 func checkAddress(u *url.URL, query url.Values) error {
 	for _, addr := range query["addr"] {
-		if _, port, _ := net.SplitHostPort(addr); port == "" {
+		if host, port, _ := net.SplitHostPort(addr); host == "" || port == "" || !isAddress(addr) {
 			return errors.New("each additional host must be written as host:port")
 		}
 	}
@@ -94,6 +118,12 @@ func checkAddress(u *url.URL, query url.Values) error {
 	switch {
 	case strings.HasSuffix(u.Host, ":"):
 		return errors.New("its port is empty")
+	case u.Scheme != "unix" && (u.Hostname() == "" || isNumber(u.Hostname())):
+		// The host is usually an unset variable. go-redis would use localhost, as the resolver
+		// does for "0", and a lock there would exclude no other machine.
+		return errNoHost
+	case u.Scheme != "unix" && !isAddress(u.Host):
+		return errMalformed
 	case u.Scheme == "unix" && u.Host != "" && u.Host != "localhost":
 		return errors.New("a socket needs an absolute path, as in unix:///run/redis.sock")
 	case strings.ContainsAny(u.Fragment, "/=") || isNumber(u.Fragment):
@@ -137,14 +167,6 @@ func hasParameter(raw, name string) bool {
 	return strings.Contains(raw, "?"+name+"=") || strings.Contains(raw, "&"+name+"=")
 }
 
-// LacksHost reports whether the URL has no host, so that go-redis would use localhost.
-func LacksHost(raw string) bool {
-	scheme, rest, _ := strings.Cut(withScheme(raw), "://")
-	_, hosts, _ := splitHosts(rest)
-	list := listHosts(hosts)
-	return scheme != "unix" && (len(list) == 0 || list[0][0] == ':')
-}
-
 // splitHosts cuts what follows the scheme into the part up to the last "@", the hosts,
 // and the rest.
 func splitHosts(rest string) (before, hosts, after string) {
@@ -172,31 +194,6 @@ func hasHostComma(raw string) bool {
 	_, rest, _ := strings.Cut(withScheme(raw), "://")
 	_, hosts, _ := splitHosts(rest)
 	return strings.Contains(hosts, ",")
-}
-
-// Redact removes everything from a URL that could be a secret: the part before the last
-// "@", a port that is not a number, and the parameters. It accepts invalid URLs.
-func Redact(raw string) string {
-	scheme, rest, ok := strings.Cut(raw, "://")
-	if !ok {
-		scheme, rest = "", raw
-	} else {
-		scheme += "://"
-	}
-	before, hosts, after := splitHosts(rest)
-	if before != "" {
-		before = "***@"
-	}
-	if setting, _, ok := strings.Cut(hosts, "="); ok { // host,password=secret, as in .NET
-		hosts, after = setting+"=***", ""
-	}
-	if colon := strings.LastIndexByte(hosts, ':'); colon >= 0 && strings.Trim(trimCommas(hosts[colon+1:]), "0123456789]") != "" {
-		hosts = hosts[:colon+1] + "***"
-	}
-	if end := strings.IndexAny(after, "?#"); end >= 0 {
-		after = after[:end]
-	}
-	return scheme + before + hosts + after
 }
 
 // isSentinel reports whether the URL points to sentinels, which a master_name indicates.

@@ -28,8 +28,8 @@ func TestURLsAreRedacted(t *testing.T) {
 		"redis://me:secret,":                      "redis://me:***",
 		"unix://me:secret@/run/redis.sock?db=1":   "unix://***@/run/redis.sock",
 		"redis://:%zzsecret@localhost":            "redis://***@localhost",
-		"redis://:secret@local host:6379":         "redis://***@local host:6379",
-		"redis://:secret@localhost:6379/notanumb": "redis://***@localhost:6379/notanumb",
+		"redis://:secret@local host:6379":         "redis://***@local ***",
+		"redis://:secret@localhost:6379/notanumb": "redis://***@localhost:6379/***",
 		"": "",
 	} {
 		if got := Redact(url); got != want {
