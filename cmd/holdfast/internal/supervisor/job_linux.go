@@ -1,19 +1,17 @@
 package supervisor
 
 import (
-	"bytes"
 	"os"
+	"os/exec"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 )
 
 // PlatformHelp is the paragraph of the help of run that depends on the operating system.
 const PlatformHelp = `To leave a daemon running after the job, start it with setsid; nohup is not
-enough. If "holdfast run" is killed with SIGKILL, the command dies too, but its
-children keep running and the lock expires after --lease. run reaps orphans, so
-it can be a container's entry point.`
+enough. If "holdfast run" is killed, a helper process (job-guard) kills the job,
+and the lock expires after --lease. run reaps orphans, so it can be a
+container's entry point.`
 
 // lastSignal is SIGRTMAX.
 const lastSignal = 64
@@ -32,53 +30,39 @@ type processTree struct {
 	isMember map[processID]bool
 	// atSignal has the members at the time when each signal was last sent.
 	atSignal map[os.Signal][]processInfo
+
+	guard *guard
 }
 
-// A processID stays unique when the kernel reuses a pid.
-type processID struct {
-	pid     int
-	started string
-}
-
-type processInfo struct {
-	processID
-	parent, group, session int
-	zombie                 bool
-}
-
-// newProcessTree must be called before the command is started with attr.
-func newProcessTree(attr *syscall.SysProcAttr) *processTree {
-	attr.Pdeathsig = syscall.SIGKILL
+// newProcessTree must be called before the command is started, and close afterwards.
+func newProcessTree(command *exec.Cmd) *processTree {
 	// Where this fails, orphans are still found by their process group.
 	const prSetChildSubreaper = 36
 	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, prSetChildSubreaper, 1, 0)
 	t := &processTree{isMember: map[processID]bool{}, atSignal: map[os.Signal][]processInfo{}}
+	t.guard = startGuard(command)
 	for _, p := range readProcesses() {
 		t.isMember[p.processID] = false
 	}
 	return t
 }
 
+// started must be called as soon as the command has started.
+func (t *processTree) started(j *lockedJob) { t.guard.watch(j.pid, j.group) }
+
+// close lets the remaining processes outlive this one.
+func (t *processTree) close() { t.guard.dismiss() }
+
 // members returns the processes of the job, including zombies.
-func (t *processTree) members(j *lockedJob) (members []processInfo) {
+func (t *processTree) members(j *lockedJob) []processInfo {
 	all := readProcesses()
 	self := all[os.Getpid()]
-	others := map[int][]processInfo{} // by parent
-	for _, p := range all {
-		member, known := t.isMember[p.processID]
-		if !known {
-			member = j.startedProcess(p, self)
+	return withDescendants(all, func(p processInfo) bool {
+		if member, known := t.isMember[p.processID]; known {
+			return member
 		}
-		if member {
-			members = append(members, p)
-		} else {
-			others[p.parent] = append(others[p.parent], p)
-		}
-	}
-	for i := 0; i < len(members); i++ {
-		members = append(members, others[members[i].pid]...)
-	}
-	return members
+		return j.startedProcess(p, self)
+	})
 }
 
 // startedProcess reports whether p belongs to the job regardless of its ancestors.
@@ -107,7 +91,10 @@ func (t *processTree) beforeSignal(j *lockedJob, s os.Signal) {
 // another session would look like a daemon as soon as s has killed its parent.
 func (t *processTree) remember(s os.Signal) {
 	for _, p := range t.atSignal[s] {
-		t.isMember[p.processID] = true
+		if !t.isMember[p.processID] {
+			t.isMember[p.processID] = true
+			t.guard.add(p.processID)
+		}
 	}
 }
 
@@ -135,32 +122,4 @@ func (t *processTree) running(j *lockedJob) bool {
 	return slices.ContainsFunc(t.members(j), func(p processInfo) bool {
 		return !p.zombie || p.parent == os.Getpid()
 	})
-}
-
-// readProcesses returns all visible processes by pid. It returns none if /proc is
-// missing or belongs to another PID namespace, whose numbers mean nothing here.
-func readProcesses() map[int]processInfo {
-	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
-		return nil
-	}
-	entries, _ := os.ReadDir("/proc")
-	all := map[int]processInfo{}
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
-			continue
-		}
-		// See proc_pid_stat(5). The name, in parentheses, may contain any character.
-		stat, _ := os.ReadFile("/proc/" + entry.Name() + "/stat")
-		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-		if len(fields) < 20 {
-			continue // it was reaped in the meantime
-		}
-		p := processInfo{processID: processID{pid, fields[19]}, zombie: fields[0] == "Z"}
-		p.parent, _ = strconv.Atoi(fields[1])
-		p.group, _ = strconv.Atoi(fields[2])
-		p.session, _ = strconv.Atoi(fields[3])
-		all[pid] = p
-	}
-	return all
 }

@@ -4,6 +4,7 @@ package supervisor
 
 import (
 	"os"
+	"os/exec"
 	"syscall"
 )
 
@@ -18,8 +19,10 @@ const lastSignal = 31
 // A processTree knows only the job's process group on this system.
 type processTree struct{}
 
-func newProcessTree(*syscall.SysProcAttr) *processTree { return &processTree{} }
+func newProcessTree(*exec.Cmd) *processTree { return &processTree{} }
 
+func (*processTree) started(*lockedJob)                 {}
+func (*processTree) close()                             {}
 func (*processTree) beforeSignal(*lockedJob, os.Signal) {}
 func (*processTree) remember(os.Signal)                 {}
 func (*processTree) outside(*lockedJob, int) []int      { return nil }

@@ -59,19 +59,24 @@ func startJob(command *exec.Cmd) (*lockedJob, error) {
 		attr.Foreground, attr.Ctty = attr.Setpgid, int(terminal.Fd())
 	}
 	command.SysProcAttr = attr
-	j := &lockedJob{changed: make(chan os.Signal, 1), foreground: attr.Foreground, tree: newProcessTree(attr)}
+	j := &lockedJob{changed: make(chan os.Signal, 1), foreground: attr.Foreground, tree: newProcessTree(command)}
 	signal.Notify(j.changed, syscall.SIGCHLD)
 	// A message to a closed stderr must not kill us and leave the job unsupervised.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	if err := command.Start(); err != nil {
+		j.close()
 		return nil, err
 	}
 	j.pid = command.Process.Pid
 	if attr.Setpgid {
 		j.group = j.pid
 	}
+	j.tree.started(j)
 	return j, nil
 }
+
+// close must be called when the job has ended.
+func (j *lockedJob) close() { j.tree.close() }
 
 // update reaps the children that have exited, and records the status of the command.
 func (j *lockedJob) update() {

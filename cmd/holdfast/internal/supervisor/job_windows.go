@@ -51,6 +51,7 @@ func (j *lockedJob) signalAll(s os.Signal) {
 	}
 }
 
+func (*lockedJob) close()            {}
 func (*lockedJob) forward(os.Signal) {}
 func (j *lockedJob) running() bool   { return !j.exited }
 

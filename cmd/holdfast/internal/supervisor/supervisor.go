@@ -3,7 +3,7 @@
 // before another owner can acquire the lock.
 //
 // supervisor.go decides when to send which signal. The job_*.go files find and signal the
-// processes on each operating system.
+// processes on each operating system. guard_linux.go ends the job if this process is killed.
 package supervisor
 
 import (
@@ -100,6 +100,7 @@ func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err erro
 			break // what remains cannot be killed, and there is no lock left to keep
 		}
 	}
+	s.job.close() // not deferred, so that a panic kills the job
 	if s.aborted {
 		return cli.Exit(cli.ExitLost, nil)
 	}
