@@ -9,7 +9,7 @@ import (
 )
 
 // demoCommand returns "holdfast demo", which package demo implements.
-func demoCommand(stdout, stderr *os.File) *cobra.Command { return demo.Command(stdout, stderr) }
+func demoCommand(stdout *os.File) *cobra.Command { return demo.Command(stdout) }
 
 // isDemoWorker reports whether "holdfast demo" started this process as one of its
 // workers. A worker is not a cobra command, because it handles signals differently.

@@ -49,14 +49,6 @@ func (o *options) warnOfPasting(what, text string) {
 	}
 }
 
-// checkPrefix warns of a prefix that was probably not intended.
-func (o *options) checkPrefix() {
-	o.warnOfPasting("--prefix", o.prefix)
-	if strings.HasPrefix(o.prefix, "-") { // as in: --prefix $UNSET --no-wait
-		o.warn("--prefix %s looks like a flag; is its value missing?", inspect.Quoted(o.prefix))
-	}
-}
-
 // printedAs returns the name with unprintable characters that is printed as text, if any.
 func printedAs(text string) (name string, ok bool) {
 	name, ok = inspect.Unescape(text)
@@ -107,7 +99,7 @@ func (conn *redisConn) resolveNames(ctx context.Context, args []string, strict b
 			return nil, err
 		}
 	}
-	return names, nil
+	return names, conn.checkPrefix(ctx, names)
 }
 
 // warnOfLookAlikes is best effort: the user of run need not be allowed to inspect locks.

@@ -27,6 +27,8 @@ type options struct {
 	connection.Flags
 	stdout, stderr io.Writer
 	prefix         string
+	noPrefix       bool
+	explainsFree   bool // the command reports a free lock as a failure
 	escaped        bool
 	timeout        time.Duration
 	format         string
@@ -38,12 +40,12 @@ const (
 	jsonFormat = "json"
 )
 
-// addCommonFlags defines --redis, --cluster, --prefix and --timeout.
+// addCommonFlags defines --redis, --cluster, --prefix, --no-prefix and --timeout.
 func (o *options) addCommonFlags(cmd *cobra.Command, timeoutUsage string) {
 	f := cmd.Flags()
 	o.Register(f, "`URL` or host:port of a server, cluster or Sentinel "+
 		"(default $REDIS_URL or localhost:6379); $REDISCLI_AUTH supplies a missing password")
-	f.StringVar(&o.prefix, "prefix", "", "key prefix that your application's name mapper adds to lock names")
+	o.addPrefixFlags(f)
 	durationFlag(f, &o.timeout, "timeout", 0, timeoutUsage)
 }
 
@@ -85,7 +87,9 @@ func (o *options) withConnection(ctx context.Context, fn func(ctx context.Contex
 	if o.format != "" && o.format != textFormat && o.format != jsonFormat {
 		return cli.UsageError(fmt.Errorf("--output must be text or json, got %q", o.format))
 	}
-	o.checkPrefix()
+	if err := o.resolvePrefix(); err != nil {
+		return err
+	}
 	conn, err := o.connect(ctx)
 	if err != nil {
 		return err

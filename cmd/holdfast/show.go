@@ -71,6 +71,7 @@ Exits with 3 if one of the locks is free.
 		},
 	}
 	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	o.explainsFree = true
 	o.addOutputFlags(cmd)
 	o.addEscapedFlag(cmd)
 	return cmd

@@ -52,13 +52,15 @@ func TestClientInfoListsOnlyThe250OldestHolds(t *testing.T) {
 	}
 }
 
-// show scans all keys only if it must identify waiters.
+// show scans keys only to identify waiters, or to search for the prefix of a free name.
 func TestShowDoesNotScanWithoutWaiters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
-	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "show", "orders:42", "nothing")
+	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "show", "orders:42", "nothing", "--no-prefix")
 	want(t, "show", status, cli.ExitFree, out+stderr, hold.Owner())
+	status, out, stderr = runCLI(t, "redis://"+s.Addr(), "show", "orders:42")
+	want(t, "show", status, cli.ExitOK, out+stderr, hold.Owner())
 	if stats := s.Do(t.Context(), "INFO", "commandstats").String(); strings.Contains(stats, "cmdstat_scan") {
 		t.Errorf("got\n%s\nwant no SCAN", stats)
 	}

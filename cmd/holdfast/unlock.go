@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-go/holdfast"
@@ -81,6 +82,7 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 		},
 	}
 	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	o.explainsFree = true
 	o.addEscapedFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&owner, "owner", "", "release the lock only if `OWNER` still holds it (see \"holdfast show\")")
@@ -143,6 +145,7 @@ func (conn *redisConn) release(ctx context.Context, s lockstatus.Status, whoever
 		return err
 	}
 	defer client.Close()
+	channels := conn.reader.ForceUnlockChannels(ctx, s.Name)
 	released := false
 	// If an owner holds both sides of a read/write lock, its read hold is released first,
 	// so that no other reader can enter in between. With whoever, the write side goes
@@ -159,6 +162,9 @@ func (conn *redisConn) release(ctx context.Context, s lockstatus.Status, whoever
 		} else {
 			ended, err = holdfast.ForceUnlockOwner(ctx, lock, s.Holders[i].HashField())
 		}
+		if ended {
+			conn.notifyHolders(ctx, channels, s.Name)
+		}
 		if released = released || ended; err != nil {
 			return err
 		}
@@ -171,6 +177,21 @@ func (conn *redisConn) release(ctx context.Context, s lockstatus.Status, whoever
 	}
 	return cli.Exit(cli.ExitOtherOwner, fmt.Errorf("%s no longer holds %s; nothing was released",
 		inspect.Text(s.Holders[0].Owner), inspect.Quoted(s.Name)))
+}
+
+// notifyHolders publishes a forced release on these channels. The library notifies only
+// holders with our prefix, but a name as ls prints it may include the holder's. Errors are
+// ignored, because the holder also detects the loss with its next renewal.
+func (conn *redisConn) notifyHolders(ctx context.Context, channels []string, name string) {
+	_, cluster := conn.rdb.(*redis.ClusterClient)
+	_, _ = conn.rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
+		for _, channel := range channels {
+			if p.Publish(ctx, channel, conn.prefix+name); cluster {
+				p.SPublish(ctx, channel, conn.prefix+name)
+			}
+		}
+		return nil
+	})
 }
 
 // newLock returns a lock of the matching type, or one side of a read/write lock. The type

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -32,7 +33,7 @@ type demoFlags struct {
 }
 
 // Command returns the "holdfast demo" command.
-func Command(stdout, stderr *os.File) *cobra.Command {
+func Command(stdout *os.File) *cobra.Command {
 	var f demoFlags
 	cmd := &cobra.Command{
 		Use: "demo", Short: "Demonstrate locking with five processes; no Redis required",
@@ -50,7 +51,7 @@ was granted in FIFO order.`,
 			if err := f.validate(); err != nil {
 				return cli.UsageError(err)
 			}
-			return cli.Exit(runDemo(cmd.Context(), f, stdout, stderr), nil)
+			return cli.Exit(runDemo(cmd.Context(), f, stdout, cmd.ErrOrStderr()), nil)
 		},
 	}
 	set := cmd.Flags()
@@ -87,7 +88,7 @@ var lease = time.Second
 var workerNames = []string{"worker-1", "worker-2", "worker-3", "worker-4", "worker-5"}
 
 // runDemo runs the demo, prints the summary or the error, and returns the exit status.
-func runDemo(ctx context.Context, f demoFlags, stdout, stderr *os.File) int {
+func runDemo(ctx context.Context, f demoFlags, stdout *os.File, stderr io.Writer) int {
 	var out output
 	result, err := setUpAndRun(ctx, f, func() output {
 		out = newOutput(f, stdout)

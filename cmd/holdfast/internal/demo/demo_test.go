@@ -175,7 +175,7 @@ func TestDemoReportsAnUnreachableServerWithoutItsPassword(t *testing.T) {
 		{"refuses, cluster", "redis://me:s3cret@" + closed + "," + closed, "redis://***@" + closed + "," + closed},
 		{"hangs", "redis://:s3cret@" + unresponsive.Addr().String(), "redis://***@" + unresponsive.Addr().String()},
 		{"TLS to a server without TLS", "rediss://:s3cret@" + withoutTLS.Addr(), "if the server does not support TLS, use redis://"},
-		{"invalid URL", "redis://:s3cret@lo calhost", "redis://***@lo calhost"},
+		{"invalid URL", "redis://:s3cret@lo calhost", "redis://***@lo ***"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 			return RunWorker(os.Stdin, os.Stdout)
 		}
 		root := &cobra.Command{Use: "holdfast"}
-		root.AddCommand(Command(os.Stdout, os.Stderr))
+		root.AddCommand(Command(os.Stdout))
 		return cli.Execute(root, args)
 	})
 }

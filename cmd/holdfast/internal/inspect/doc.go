@@ -10,6 +10,7 @@
 //   - [Reader.Clients] reads the client info that holders and waiters publish.
 //   - [Reader.Deadlocks] and [DeadlockWatcher] find cycles in that client info.
 //   - [Reader.Recoveries] reads the recovery delays and grace periods that clients have recorded.
+//   - [Reader.Prefixes] finds the prefixes that the clients' name mappers add.
 //   - [Text] makes a name or an owner safe to print in a terminal.
 //
 // # Limits

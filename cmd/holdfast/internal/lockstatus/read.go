@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +30,7 @@ func Read(ctx context.Context, reader *inspect.Reader, locks []inspect.Lock, wit
 	} else if partial != nil {
 		fmt.Fprintln(stderr, "holdfast: details of holders and waiters may be missing:", partial)
 	}
+	maps.Copy(clients, reader.FindClients(ctx, unknownHolders(locks, clients)))
 	type hold struct {
 		inspect.Activity
 		client string
@@ -132,6 +134,20 @@ func relatedClients(ctx context.Context, reader *inspect.Reader, locks []inspect
 	}
 	slices.Sort(ids)
 	return reader.Clients(ctx, slices.Compact(ids)...)
+}
+
+// unknownHolders maps each holdfast client without client info to a lock that it holds.
+func unknownHolders(locks []inspect.Lock, clients map[string]inspect.Client) map[string]string {
+	unknown := map[string]string{}
+	for _, l := range locks {
+		for _, h := range l.Holders {
+			id := waitgraph.ClientOf(h.Owner)
+			if _, known := clients[id]; !known && l.Kind != inspect.Permits && !newClientInfo(id, inspect.Client{}).Redisson {
+				unknown[id] = l.Name
+			}
+		}
+	}
+	return unknown
 }
 
 // queueWaiters returns the waiters for a fair lock in queue order, with the wait times
