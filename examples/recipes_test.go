@@ -197,7 +197,7 @@ func testCron(r *recipe) {
 // After SIGTERM, a waiter exits without the lock, and a holder finishes its work.
 func testShutdown(r *recipe) {
 	// The test holds the lock itself, because the work may end before a waiter has started.
-	if err := r.redis.Do(r.Context(), "HSET", "lock:example:shutdown", "test:1", 1).Err(); err != nil {
+	if err := r.redis.Do(r.Context(), "HSET", "lock:example:shutdown", "test:1000000000000001", 1).Err(); err != nil {
 		r.Fatal(err)
 	}
 	waiter := r.start()

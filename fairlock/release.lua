@@ -3,7 +3,7 @@
 -- KEYS[1]  lock: hash, owner -> hold count
 -- KEYS[2]  queue: list of waiting owners, head first
 -- KEYS[3]  expiries: sorted set, waiting owner -> expiry of its entry, Unix ms
--- ARGV[1]  owner; empty: force-unlock, regardless of the owner
+-- ARGV[1]  owner; empty: force-unlock of any hash, only within otherdata/guard.lua
 -- ARGV[2]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[3]  channel prefix; a waiter's channel is prefix .. owner
 -- ARGV[4]  "held": do nothing unless the owner holds the lock. Other values are
@@ -12,6 +12,7 @@
 --          {-1, 0}     the owner was neither holding nor waiting
 --          {0, 0}      force-unlock of a lock that was not held
 --          {2, error}  freed or left, but publishing failed
+--          {3, ttl}    removed from a hash with other data; see otherdata/leave.lua
 -- Idempotent: a duplicate finds nothing of the owner's. A force-unlock is sent only once.
 local name, queue, expiries, owner = KEYS[1], KEYS[2], KEYS[3], ARGV[1]
 -- With "held", an empty owner matches no holder and must not force-unlock.
@@ -21,9 +22,10 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 -- Read before writing, as in acquire.lua.
 local owns = not forced and redis.call('HGET', name, owner)
-local fieldCount = owns and 1 or redis.call('HLEN', name)
-if forced and fieldCount > 1 and redis.call('HEXISTS', name, 'mode') == 0 then
-  return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock')
+local fieldCount = redis.call('HLEN', name)
+if owns and fieldCount > 1 then
+  local left = run('data.leave', {KEYS[1]}, 0, {owner, 'all', ''}, 0)
+  if left[1] == 3 then return left end
 end
 local held = fieldCount > 0
 local releasing = held and (forced or owns)

@@ -12,6 +12,7 @@
 --          "write": the owner is the writer of a read/write lock
 -- Reply    {1, -1}  the ID has the lock
 --          {-1, 0}  neither the owner nor the ID has it
+--          {3, ttl} released instead, because other data would expire with the ID's lease
 -- Idempotent: a duplicate finds the ID and changes nothing.
 if not string.match(ARGV[3], '^[1-9]%d*$') or #ARGV[3] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[3])
@@ -20,6 +21,10 @@ if redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then
   redis.call('HDEL', KEYS[1], ARGV[1]) -- no-op write: fails on a replica
   if redis.call('HEXISTS', KEYS[1], ARGV[2]) == 1 then return {1, -1} end
   return {-1, 0}
+end
+if redis.call('HLEN', KEYS[1]) > 1 then
+  local left = run('data.leave', {KEYS[1]}, 0, {ARGV[1], 'all', ''}, 0)
+  if left[1] == 3 then return left end
 end
 local lease, bound, ttl = tonumber(ARGV[3]), ARGV[4], redis.call('PTTL', KEYS[1])
 -- Fields besides the mode and the writer are the writer's own reads, which rely on the TTL.

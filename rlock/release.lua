@@ -8,6 +8,7 @@
 --          {1, 0, 1}   freed, and the channel had subscribers other than observers
 --          {-1, 0}     the owner's hold is gone
 --          {2, error}  freed, but publishing failed
+--          {3, ttl}    removed from a hash with other data; see otherdata/leave.lua
 -- Idempotent: the count is lowered to the given value, not decremented.
 local owner, after = ARGV[1], tonumber(ARGV[2])
 if after > 0 then
@@ -29,6 +30,10 @@ if after > 0 then
   return {1, after}
 end
 
+if (tonumber(redis.pcall('HLEN', KEYS[1])) or 0) > 1 then
+  local left = run('data.leave', {KEYS[1]}, 0, {owner, 'all', ''}, 0)
+  if left[1] == 3 then return left end
+end
 -- The owner is the only field, so this deletes the key, whatever the count. HDEL is
 -- allowed when Redis is out of memory.
 if redis.call('HDEL', KEYS[1], owner) == 0 then return {-1, 0} end

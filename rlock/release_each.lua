@@ -4,12 +4,18 @@
 --          owner, 0, publish command (not empty), channel
 -- Reply    {1, 0}           all freed
 --          {0, reply, ...}  for each lock: 0 (short for {1, 0}), {1, 0, 1}, {-1, 0},
---                           {2, error}, or an error text
+--                           {2, error}, {3, ttl}, or an error text
 -- Idempotent: it deletes only the given owners' fields.
 local replies, allFreed = {0}, true
 for i = 1, tonumber(ARGV[1]) do
-  local freed, reply = redis.pcall('HDEL', KEYS[i], ARGV[4 * i - 2]), 0
-  if freed == 0 then
+  local alone = (tonumber(redis.pcall('HLEN', KEYS[i])) or 0) <= 1
+  local freed, reply = alone and redis.pcall('HDEL', KEYS[i], ARGV[4 * i - 2]), 0
+  if not alone then -- the hash may have other data
+    local args = {ARGV[4 * i - 2], '0', ARGV[4 * i], ARGV[4 * i + 1]}
+    reply = select(2, pcall(run, 'rlock.release', {KEYS[i]}, 0, args, 0))
+    reply = type(reply) == 'table' and reply.err or reply
+    if type(reply) == 'string' and string.find(reply, 'READONLY ', 1, true) then return {err = reply} end
+  elseif freed == 0 then
     reply = {-1, 0}
   elseif type(freed) == 'table' then
     -- On a replica, every other release would fail too.

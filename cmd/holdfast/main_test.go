@@ -105,7 +105,7 @@ func lock(t *testing.T, l holdfast.Lock) holdfast.Hold {
 // seedLock writes a lock that another owner holds for longer than any test.
 func seedLock(t *testing.T, s *redistest.Server, name string) {
 	t.Helper()
-	const script = `redis.call('HSET', KEYS[1], 'billing-7:1', 1) return redis.call('EXPIRE', KEYS[1], 600)`
+	const script = `redis.call('HSET', KEYS[1], 'billing-7:1000000000000001', 1) return redis.call('EXPIRE', KEYS[1], 600)`
 	if err := s.Do(t.Context(), "EVAL", script, 1, name).Err(); err != nil {
 		t.Fatal(err)
 	}

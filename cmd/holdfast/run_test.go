@@ -110,7 +110,7 @@ func wantWaiter(t *testing.T, s *redistest.Server) {
 func TestRunKeepsWaitingAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
+	s.Do(t.Context(), "HSET", "orders", "billing-7:1000000000000001", 1)
 	s.Do(t.Context(), "PEXPIRE", "orders", 600_000)
 	p := runScript(t, s, "echo ran")
 	wantWaiter(t, s)

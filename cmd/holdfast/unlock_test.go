@@ -185,7 +185,7 @@ func testDocumentedReleaseScript(t *testing.T) {
 }
 
 // unlock, show and wait refuse a string. A hash that looks like a lock but has no TTL is
-// listed as "plain?", and released only with --whoever. A name is never treated as a
+// listed as "plain?", and kept even with --whoever. A name is never treated as a
 // pattern. The last cases check unrelated usage errors of ls and run.
 func TestCommandsRefuseKeysThatAreNotLocks(t *testing.T) {
 	t.Parallel()
@@ -206,7 +206,7 @@ func TestCommandsRefuseKeysThatAreNotLocks(t *testing.T) {
 		{"wait text", cli.ExitFailure, "is not a lock"},
 		{"show orders:*", cli.ExitFree, `to match a pattern, use "holdfast ls"`},
 		{"unlock orders:* --yes", cli.ExitFree, `to match a pattern, use "holdfast ls"`},
-		{"unlock seen:1 --yes --whoever", cli.ExitOK, "was released"},
+		{"unlock seen:1 --yes --whoever", cli.ExitFailure, "other data"},
 		{"ls -o xml", cli.ExitUsage, "text or json"},
 		{"run a --lease 10ms -- true", cli.ExitUsage, "--lease must be at least 100ms"},
 		{"run a --wait -1s -- true", cli.ExitUsage, "non-negative"},

@@ -15,7 +15,7 @@ import (
 func TestWaitKeepsPollingAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
+	s.Do(t.Context(), "HSET", "orders", "billing-7:1000000000000001", 1)
 	s.Do(t.Context(), "PEXPIRE", "orders", 600_000)
 	p := clitest.Start(t, "wait", "orders", "--redis", "redis://"+s.Addr())
 	hasPolled := func() bool {

@@ -126,7 +126,7 @@ func TestASuccessfulRequestHasNoErrorSpanOrHugeAttribute(t *testing.T) {
 		}
 		return slices.ContainsFunc(s.requestSpans(), func(span sdktrace.ReadOnlySpan) bool { return strings.Contains(span.Name(), "restore") })
 	})
-	s.must(s.admin.HSet(t.Context(), "lock:orders:0", "other:1", 1).Err())
+	s.must(s.admin.HSet(t.Context(), "lock:orders:0", "other:1000000000000001", 1).Err())
 	status := make(chan int)
 	go func() { status <- s.order(0) }()
 	redistest.Eventually(t, redistest.HangTimeout, "the request waits", func() bool {

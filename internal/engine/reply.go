@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/otherdata"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -87,7 +88,7 @@ func DecodeAcquire(reply script.Reply) (AcquireReply, error) {
 		return r, nil
 	}
 	r.Reason, r.RetryAfter = Held, time.Duration(v[1])*time.Millisecond
-	if v[1] < 0 {
+	if v[1] < 0 || v[1] >= otherdata.Forever.Milliseconds() {
 		r.Reason, r.RetryAfter = HeldWithoutTTL, backend.FallbackPollInterval
 	}
 	if len(reply.Values) == 3 {

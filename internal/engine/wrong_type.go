@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// explainWrongType adds advice if an acquire of a lock failed on a key of another type.
-// The obvious remedy, a new name, is unsafe if that key is another library's lock.
+// explainWrongType adds advice if an acquire or a force-unlock failed on a key of another
+// type. The obvious remedy, a new name, is unsafe if that key is another library's lock.
 func (l *Lock) explainWrongType(err error) error {
 	if err == nil || l.traits.Lock == nil || !strings.Contains(err.Error(), "WRONGTYPE Operation") {
 		return err

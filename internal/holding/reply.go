@@ -2,6 +2,7 @@ package holding
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -12,6 +13,7 @@ const (
 	StatusBusy          = 0  // another owner holds the lock
 	StatusOK            = 1
 	StatusPublishFailed = 2 // released, but the waiters were not notified
+	StatusOtherData     = 3 // released, but the key has other data; see package otherdata
 )
 
 // PassedOn is the second number of a reply if the lock has moved to a placeholder ID.
@@ -24,6 +26,9 @@ type ReleaseReply struct {
 	PassedOn   bool  // a placeholder ID holds the lock now
 	OthersWait bool  // the notification had subscribers other than observers
 	PublishErr error // why the waiters were not notified
+
+	OtherData  bool          // the key still exists, with the application's data
+	RemovedTTL time.Duration // the TTL that the release took from that data, if positive
 }
 
 // DecodeRelease decodes these replies, which all lock types share:
@@ -32,6 +37,7 @@ type ReleaseReply struct {
 //	{1, 0, 1}  released, and others wait; sent only for an exclusive lock
 //	{1, -1}    moved to a placeholder ID
 //	{2, text}  released, but publishing failed with the error text
+//	{3, ms}    released from a hash with other data, which has lost that TTL
 //	{-1, n}    the owner does not hold the lock, or n of its permits were gone
 //	{0, 0}     a force-unlock found the lock free
 //
@@ -42,6 +48,9 @@ func DecodeRelease(reply script.Reply) (ReleaseReply, error) {
 		return ReleaseReply{Released: true, PublishErr: err}, nil
 	}
 	v, err := reply.Ints(2)
+	if err == nil && v[0] == StatusOtherData {
+		return ReleaseReply{Released: true, OtherData: true, RemovedTTL: time.Duration(v[1]) * time.Millisecond}, nil
+	}
 	if err != nil || v[0] != StatusOK {
 		return ReleaseReply{}, err
 	}

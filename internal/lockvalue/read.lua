@@ -16,7 +16,7 @@ if ARGV[1] ~= '' and redis.call('HGET', lock, ARGV[1]) then return {1, ttl} end
 local mode = redis.call('HGET', lock, 'mode')
 if mode == 'read' then return {0, 0} end
 if mode ~= 'write' and (mode or redis.call('HLEN', lock) > 1) then
-  return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock')
+  return redis.error_reply('WRONGTYPE the key stores other data: a hash that is not a lock')
 end
 for _, owner in ipairs(redis.call('HKEYS', lock)) do
   if not mode or string.sub(owner, -6) == ':write' then

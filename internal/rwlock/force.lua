@@ -1,6 +1,6 @@
 -- Frees one side of the lock regardless of its owners, and notifies the waiters. It frees
 -- all readers together, but none in write mode: those reads belong to the writer, and
--- they continue if the write lock is freed.
+-- they continue if the write lock is freed. It must run within otherdata/guard.lua.
 -- KEYS[1]  lock: hash, as in read_acquire.lua
 -- KEYS[2]  waiting writers: not accessed; the readers' lease keys are derived from it
 -- ARGV[1]  PUBLISH, SPUBLISH or BOTH

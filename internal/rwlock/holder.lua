@@ -3,6 +3,8 @@
 -- ARGV[1]  "read" or "write"
 -- Reply    {1, owner}, or {0, 0} if that side is not held
 redis.call('HDEL', KEYS[1], '') -- no-op write: fails on a replica
+local checked = run('data.check', {KEYS[1]}, 0, {'some', ''}, 0)
+if checked.err then return checked end
 local mode = redis.call('HGET', KEYS[1], 'mode')
 -- There is no writer in read mode, so do not search the readers for one.
 if mode and not (mode == 'read' and ARGV[1] == 'write') then

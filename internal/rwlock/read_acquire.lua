@@ -28,6 +28,11 @@ local lease, maxYield = tonumber(ARGV[1]), tonumber(ARGV[5])
 local ttl = redis.call('PTTL', KEYS[1]) -- -2: the lock is free
 local values = ttl == -2 and {} or redis.call('HMGET', KEYS[1], 'mode', reader)
 local mode, count = values[1], values[2]
+if not count and mode and mode ~= 'write' then
+  -- The application's hash may have a field of that name too.
+  local checked = run('data.check', {KEYS[1]}, 0, {'some', ''}, 0)
+  if checked.err then return checked end
+end
 if not count then
   local wait, markTTL
   if mode == 'write' and not (ARGV[4] ~= '' and redis.call('HEXISTS', KEYS[1], ARGV[4]) == 1) or not mode and ttl ~= -2 then

@@ -10,6 +10,7 @@
 -- Reply    {1, count}  released down to count
 --          {-1, 0}     the reader's hold is gone
 --          {2, error}  freed, but publishing failed
+--          {3, ttl}    removed from a hash with other data; see otherdata/leave.lua
 -- Idempotent: the count is lowered to the given value, not decremented.
 local reader, after = ARGV[1], tonumber(ARGV[2])
 if after > 0 then
@@ -50,6 +51,11 @@ if marker then
 elseif others >= 16 then
   -- If the TTL is another reader's lease, a scan would not change it.
   scan = redis.call('PTTL', KEYS[2]) >= redis.call('PTTL', KEYS[1]) - 1
+end
+
+if others ~= 0 then
+  local left = run('data.leave', {KEYS[1]}, 0, {reader, scan and 'all' or 'some', 'reader'}, 0)
+  if left[1] == 3 then return left end
 end
 
 local longestLease, dead = 0, {}

@@ -20,6 +20,9 @@ if not count and (before > 0 or ttl ~= -2) then
   redis.call('HDEL', KEYS[1], writer) -- no-op write: fails on a replica
   if before > 0 then return {-1, 0} end
   if ARGV[4] ~= '0' and redis.call('HGET', KEYS[1], 'mode') == 'read' then
+    -- The reply below would hide from the client that the key has no lease.
+    local checked = (ttl < 0 or ttl >= 1e12) and run('data.check', {KEYS[1]}, 0, {'some', ''}, 0)
+    if checked and checked.err then return checked end
     redis.call('SADD', KEYS[2], writer)
     -- The TTL is shared with other writers, which may renew their marks less often.
     if redis.call('PTTL', KEYS[2]) < tonumber(ARGV[4]) then redis.call('PEXPIRE', KEYS[2], ARGV[4]) end
@@ -28,7 +31,11 @@ if not count and (before > 0 or ttl ~= -2) then
   end
   return {0, ttl}
 end
-redis.call('HSET', KEYS[1], 'mode', 'write', writer, math.max(tonumber(count) or 0, before + 1))
+if count then -- the application may have stored a mode of its own since
+  redis.call('HSET', KEYS[1], writer, math.max(tonumber(count) or 0, before + 1))
+else
+  redis.call('HSET', KEYS[1], 'mode', 'write', writer, '1')
+end
 if ttl < tonumber(ARGV[1]) then
   local result = redis.pcall('PEXPIRE', KEYS[1], ARGV[1])
   if type(result) == 'table' and result.err then

@@ -8,6 +8,7 @@
 --          {1, 0, 1}   released, and the channel had subscribers other than observers
 --          {-1, 0}     the writer does not hold the lock
 --          {2, error}  freed, but publishing failed
+--          {3, ttl}    removed from a hash with other data; see otherdata/leave.lua
 -- Idempotent: the count is lowered to the given value, not decremented.
 local writer, after = ARGV[1], tonumber(ARGV[2])
 if after > 0 then
@@ -18,9 +19,15 @@ if after > 0 then
   return {1, after}
 end
 
+local size = redis.call('HLEN', KEYS[1])
+if size > 2 or redis.call('HGET', KEYS[1], 'mode') ~= 'write' then
+  local left = run('data.leave', {KEYS[1]}, 0, {writer, 'all', ''}, 0)
+  if left[1] == 3 then return left end
+end
+
 -- The writer's own reads keep the lock for their longest lease. Find it before writing.
 local longestLease = 0
-if redis.call('HLEN', KEYS[1]) > 2 and redis.call('HEXISTS', KEYS[1], writer) == 1 then
+if size > 2 and redis.call('HEXISTS', KEYS[1], writer) == 1 then
   local prefix = string.match(KEYS[2], '^(.*)holdfast_writer:rwlock_timeout:1$')
   if not prefix then
     return redis.error_reply('ERR reader lease keys were rewritten; only a fixed key prefix is supported')

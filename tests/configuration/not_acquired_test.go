@@ -46,7 +46,7 @@ func TestErrNotAcquiredMentionsNoLeaseForAKeyWithoutATTL(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		z.Exec("HSET", "orders", "other:1", 1)
+		z.Exec("HSET", "orders", fixture.JavaOwner, 1)
 		for _, wait := range []time.Duration{0, fixture.Slack} {
 			_, err := z.Lock.TryLock(z.Ctx(), wait, 0)
 			z.WantError("TryLock", err, holdfast.ErrNotAcquired)

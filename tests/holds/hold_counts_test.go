@@ -87,7 +87,7 @@ func TestTheClientsHoldCountOverridesAModifiedCountInRedis(t *testing.T) {
 		z.WantError("the hold", outer.Err(), nil)
 		z.MustUnlock(outer)
 		z.AwaitFree(0)
-		z.Exec("HSET", "orders", "another-owner", "x")
+		z.Exec("HSET", "orders", fixture.JavaOwner, "x")
 		_, err = z.Lock.TryLock(z.Ctx(), 0, 0)
 		z.WantError("TryLock", err, holdfast.ErrNotAcquired)
 	})

@@ -116,7 +116,7 @@ func TestALockWithoutATTLBlocksWaitersWithoutBusyPolling(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		z.Exec("HSET", "orders", "another-owner", "1")
+		z.Exec("HSET", "orders", fixture.JavaOwner, "1")
 		before := z.CommandCount("evalsha")
 		_, err := z.Lock.TryLock(z.Ctx(), time.Second, 0)
 		z.WantError("TryLock", err, holdfast.ErrNotAcquired)

@@ -37,7 +37,7 @@ func TestALateForceUnlockSparesTheNextOwner(t *testing.T) {
 		redistest.Eventually(t, fixture.Timeout, "all members are free", func() bool { return f.lockedServers() == 0 })
 
 		if name == "red" {
-			f.ExecOn(f.servers[0], "HSET", "orders", "other:1", "1") // makes the next owner depend on the last server
+			f.ExecOn(f.servers[0], "HSET", "orders", fixture.JavaOwner, "1") // makes the next owner depend on the last server
 		}
 		next := f.MustLock(f.other)
 		ran := f.scriptCalls(2)

@@ -96,18 +96,18 @@ func TestForceUnlockBehindAKeySuffixKeepsExistingReaders(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		l := rewrittenRW(z, "orders", func(key string) string { return key + ":app" })
-		z.Exec("SET", keys.ReaderLease("orders", "old:1")+":app", 1, "PX", 30000)
+		z.Exec("SET", keys.ReaderLease("orders", "old:1000000000000001")+":app", 1, "PX", 30000)
 		for _, c := range []struct {
 			side        holdfast.Lock
 			mode, owner string
 			byOwner     bool
 		}{
-			{l.ReadLock(), "read", "old:2", true},
-			{l.WriteLock(), "write", "old:2:write", true},
-			{l.WriteLock(), "write", "old:2:write", false},
+			{l.ReadLock(), "read", "old:1000000000000002", true},
+			{l.WriteLock(), "write", "old:1000000000000002:write", true},
+			{l.WriteLock(), "write", "old:1000000000000002:write", false},
 		} {
 			z.Exec("DEL", "orders:app")
-			z.Exec("HSET", "orders:app", "mode", c.mode, c.owner, 1, "old:1", 1)
+			z.Exec("HSET", "orders:app", "mode", c.mode, c.owner, 1, "old:1000000000000001", 1)
 			var err error
 			if c.byOwner {
 				_, err = holdfast.ForceUnlockOwner(z.Ctx(), c.side, c.owner)

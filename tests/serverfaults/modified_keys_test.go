@@ -145,10 +145,10 @@ func TestAnApplicationsHashIsNotMistakenForALock(t *testing.T) {
 		} {
 			start := time.Now()
 			_, err := l.Lock(z.Ctx())
-			z.WantRefusal(name+": Lock", err, "WRONGTYPE the key holds a hash that is not a lock")
+			z.WantRefusal(name+": Lock", err, "WRONGTYPE the key stores other data: a hash that is not a lock")
 			_, err = l.TryLock(z.Ctx(), 0, 0)
-			z.WantRefusal(name+": TryLock", err, "WRONGTYPE the key holds a hash that is not a lock")
-			if freed, err := l.ForceUnlock(z.Ctx()); freed || err == nil && (name == "plain" || name == "fair" || name == "fenced") {
+			z.WantRefusal(name+": TryLock", err, "WRONGTYPE the key stores other data: a hash that is not a lock")
+			if freed, err := l.ForceUnlock(z.Ctx()); freed || err == nil {
 				z.Errorf("%s: ForceUnlock: got %v, %v, want a refusal", name, freed, err)
 			}
 			z.WantWithin(fixture.Slack, name, start)

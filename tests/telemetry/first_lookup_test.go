@@ -67,10 +67,10 @@ func TestAWaitOfHalfASecondNamesTheHolder(t *testing.T) {
 func TestALookupThatFindsNoHolderIsRepeated(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		r := fixture.NewRecorder()
-		z.Exec("HSET", "orders", "first:1", 1)
+		z.Exec("HSET", "orders", "first:1000000000000001", 1)
 		time.AfterFunc(150*time.Millisecond, func() { z.Exec("DEL", "orders") })
-		time.AfterFunc(350*time.Millisecond, func() { z.Exec("HSET", "orders", "second:1", 1) })
-		if got := holderOf(z.BlockedSpan(r, z.DirectClient(r.Options()...).RLock("orders"), namingWait)); got != "second:1" {
+		time.AfterFunc(350*time.Millisecond, func() { z.Exec("HSET", "orders", "second:1000000000000001", 1) })
+		if got := holderOf(z.BlockedSpan(r, z.DirectClient(r.Options()...).RLock("orders"), namingWait)); got != "second:1000000000000001" {
 			z.Errorf("got the holder %q, want second:1", got)
 		}
 	})

@@ -139,9 +139,9 @@ func TestAHolderWithoutClientInfoPublishesNoSpan(t *testing.T) {
 // trace ID are ignored.
 func TestForgedClientDataIsEscapedInSpans(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		z.Exec("HSET", "orders", "x:1", 1)
+		z.Exec("HSET", "orders", "x:1000000000000001", 1)
 		z.Exec("HSET", "holdfast_client:x", "name", "a\x1b[2J\xff\n", "host", strings.Repeat("h", 2000), "pid", 7,
-			"holds", `[{"lock":"orders","owner":"x:1","trace":"nonsense","span":"0123456789abcdef"}]`)
+			"holds", `[{"lock":"orders","owner":"x:1000000000000001","trace":"nonsense","span":"0123456789abcdef"}]`)
 		r := fixture.NewRecorder()
 		blocked := z.BlockedSpan(r, z.DirectClient(r.Options()...).RLock("orders"), fixture.LinkDelay)
 		const want = `a\x1b[2J\xff\n (pid 7 on )`

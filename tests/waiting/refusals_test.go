@@ -38,7 +38,7 @@ func TestARefusalNamesAKeyWithoutATTL(t *testing.T) {
 	forEachType(t, append([]string{"plain", "fenced", "read", "write"}, compositeTypes...), func(z *fixture.Env, kind string) {
 		for db := range 3 {
 			rdb := z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.DB = db })
-			z.WantError("HSET", rdb.HSet(z.Ctx(), "orders", "stock", 100).Err(), nil)
+			z.WantError("HSET", rdb.HSet(z.Ctx(), "orders", fixture.JavaOwner, 1).Err(), nil)
 		}
 		p := newProcess(z, 0)
 		wantCause(z, p.open(kind), "the key has no TTL")
@@ -78,7 +78,7 @@ func TestARefusalNamesAWaitingWriter(t *testing.T) {
 
 func TestARefusalForgetsACauseThatHasEnded(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		z.Exec("HSET", "orders", "other:1", 1)
+		z.Exec("HSET", "orders", fixture.JavaOwner, 1)
 		calls := startCalls(z, 2, z.Client.RLock("orders").Lock)
 		z.Exec("EXPIRE", "orders", 60)
 		for _, w := range calls {
