@@ -11,14 +11,14 @@ import (
 
 // forEachTwin runs test with two names that differ only by braces, in both orders, with and
 // without a hook that prefixes the keys.
-func forEachTwin(t *testing.T, test func(z *fixture.Env, c *holdfast.Client, first, second string)) {
+func forEachTwin(t *testing.T, test func(z *fixture.Env, connect func() *holdfast.Client, first, second string)) {
 	for first, second := range map[string]string{"orders": "{orders}", "{orders}": "orders"} {
 		for _, prefix := range []string{"", "app:"} {
 			redistest.RunVirtual(t, prefix+first, func(t *testing.T) {
 				z := fixture.New(t)
 				rdb := z.Dial(z.Server.Addr())
 				rdb.AddHook(fixture.KeyPrefix(prefix))
-				test(z, z.NewClient(rdb), first, second)
+				test(z, func() *holdfast.Client { return z.NewClient(rdb) }, first, second)
 			})
 		}
 	}
@@ -36,19 +36,22 @@ var poolsOfOne = map[string]poolOfOne{
 	},
 }
 
-// takeTheOnlyPermit leaves the permit to expire after a second.
-func takeTheOnlyPermit(z *fixture.Env, s fixture.Pool) {
+// takeTheOnlyPermit closes c, which would otherwise release the permit. It expires after a second.
+func (open poolOfOne) takeTheOnlyPermit(z *fixture.Env, c *holdfast.Client, name string, opts ...holdfast.LockOption) {
 	z.Helper()
-	z.WantError("first acquire of "+s.Name(), errorOf(s.TryAcquire(z.Ctx(), 1, 0, time.Second)), nil)
-	z.WantError("second acquire of "+s.Name(), errorOf(s.TryAcquire(z.Ctx(), 1, 0, time.Second)), holdfast.ErrNotAcquired)
+	s := open(c, name, opts...)
+	z.WantError("first acquire of "+name, errorOf(s.TryAcquire(z.Ctx(), 1, 0, time.Second)), nil)
+	z.WantError("second acquire of "+name, errorOf(s.TryAcquire(z.Ctx(), 1, 0, time.Second)), holdfast.ErrNotAcquired)
+	z.WantError("Close", c.Close(), nil)
 }
 
 func TestTwinSemaphoresKeepTheirLimits(t *testing.T) {
 	t.Parallel()
 	for kind, open := range poolsOfOne {
 		t.Run(kind, func(t *testing.T) {
-			forEachTwin(t, func(z *fixture.Env, c *holdfast.Client, first, second string) {
-				s, twin := open(c, first), open(c, second, holdfast.WithIdleExpiry(10*time.Second))
+			forEachTwin(t, func(z *fixture.Env, connect func() *holdfast.Client, first, second string) {
+				idle := holdfast.WithIdleExpiry(10 * time.Second)
+				s, twin := open(connect(), first), open(connect(), second, idle)
 				wantRefused := func(s fixture.Pool) {
 					z.Helper()
 					z.WantRefusal("TryAcquire", errorOf(s.TryAcquire(z.Ctx(), 1, 0, 0)), "braces")
@@ -66,11 +69,11 @@ func TestTwinSemaphoresKeepTheirLimits(t *testing.T) {
 
 				// Each expired permit returns to its own semaphore.
 				for range 2 {
-					takeTheOnlyPermit(z, twin)
+					open.takeTheOnlyPermit(z, connect(), second, idle)
 					wantRefused(s)
 					time.Sleep(2 * time.Second)
 					wantPermits(z, s, 1, 0)
-					takeTheOnlyPermit(z, s)
+					open.takeTheOnlyPermit(z, connect(), first)
 					wantRefused(twin)
 					time.Sleep(2 * time.Second)
 				}
@@ -85,10 +88,10 @@ func TestThePermitsOfADeletedTwinAreNotInherited(t *testing.T) {
 		redistest.RunVirtual(t, kind, func(t *testing.T) {
 			z := fixture.New(t)
 			z.Exec("SET", "orders", 1)
-			takeTheOnlyPermit(z, open(z.Client, "{orders}"))
+			open.takeTheOnlyPermit(z, z.DirectClient(), "{orders}")
 			z.Exec("DEL", "{orders}")
 			time.Sleep(2 * time.Second)
-			takeTheOnlyPermit(z, open(z.Client, "orders"))
+			open.takeTheOnlyPermit(z, z.DirectClient(), "orders")
 			z.WantNoKeys("{orders}", "*holdfast_user")
 		})
 	}
@@ -98,21 +101,22 @@ func TestThePermitsOfADeletedTwinAreNotInherited(t *testing.T) {
 func TestALateRenewalLeavesTheTwinsPermits(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		open := poolsOfOne["Semaphore"]
-		s := open(z.Client, "orders")
+		s := open(z.Client, "orders", holdfast.WithRenewedLease(30*time.Second))
 		h, err := s.Acquire(z.Ctx(), 1)
 		z.WantError("Acquire", err, nil)
+		time.Sleep(3 * time.Second) // the client checks a new hold after a second
 		z.Exec("DEL", "holdfast_permits:{orders}")
 		z.Exec("SET", "orders", 1)
-		takeTheOnlyPermit(z, open(z.Client, "{orders}"))
+		open.takeTheOnlyPermit(z, z.DirectClient(), "{orders}")
 		z.Await(time.Minute, "the loss", h.Done())
-		takeTheOnlyPermit(z, s)
+		open.takeTheOnlyPermit(z, z.DirectClient(), "orders")
 	})
 }
 
 func TestTwinLatchesKeepTheirCounts(t *testing.T) {
 	t.Parallel()
-	forEachTwin(t, func(z *fixture.Env, c *holdfast.Client, first, second string) {
-		l, twin := c.CountDownLatch(first), c.CountDownLatch(second)
+	forEachTwin(t, func(z *fixture.Env, connect func() *holdfast.Client, first, second string) {
+		l, twin := connect().CountDownLatch(first), connect().CountDownLatch(second)
 		wantCount := func(l *holdfast.CountDownLatch, want int) {
 			z.Helper()
 			if got, err := l.Count(z.Ctx()); got != want || err != nil {
@@ -160,20 +164,20 @@ func TestANumberUnderTheOtherNameIsNoTwin(t *testing.T) {
 			z.Exec("SET", "{orders}", 7)
 			defer z.WantUnchanged("{orders}")()
 			for range 2 {
-				takeTheOnlyPermit(z, open(z.Client, "orders"))
+				open.takeTheOnlyPermit(z, z.DirectClient(), "orders")
 				time.Sleep(2 * time.Second)
-				takeTheOnlyPermit(z, open(z.Client, "orders"))
+				open.takeTheOnlyPermit(z, z.DirectClient(), "orders")
 				z.Exec("DEL", "orders")
 				time.Sleep(2 * time.Second)
 			}
 
 			l := z.Client.CountDownLatch("{jobs}")
-			takeTheOnlyPermit(z, open(z.Client, "jobs"))
+			open.takeTheOnlyPermit(z, z.DirectClient(), "jobs") // before the other name has a number
 			z.WantError("TrySetCount", errorOf(l.TrySetCount(z.Ctx(), 3)), nil)
 			z.WantError("CountDownOnce", l.CountDownOnce(z.Ctx(), "a"), nil)
 			z.WantError("CountDownOnce", l.CountDownOnce(z.Ctx(), "b"), nil)
 			time.Sleep(2 * time.Second)
-			takeTheOnlyPermit(z, open(z.Client, "jobs"))
+			open.takeTheOnlyPermit(z, z.DirectClient(), "jobs")
 		})
 	}
 }
