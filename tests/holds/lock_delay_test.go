@@ -269,6 +269,9 @@ func TestTheDelayOfAWriterKeepsItsOwnReader(t *testing.T) {
 			return errors.Join(err, context.Canceled)
 		})
 		z.WantError("Do", err, context.Canceled)
+		if got := z.TTL(); got < 29*time.Second {
+			z.Errorf("got a TTL of %v, want the reader's lease", got)
+		}
 		wantAcquiredAfter(z.Env, z.StartAcquire(z.OtherRead.Lock), time.Now(), lockDelay, time.Millisecond)
 		_, err = z.OtherWrite.TryLock(z.Ctx(), 2*time.Second, 0)
 		z.WantError("a writer", err, holdfast.ErrNotAcquired)
