@@ -244,3 +244,11 @@ func TestNoScriptReadsAllOfAHugeHash(t *testing.T) {
 		t.Errorf("got %d fields, want at least %d", got, size)
 	}
 }
+
+func TestDataOutlivesTheLockDelay(t *testing.T) {
+	forEachKind(t, func(z env) {
+		_ = z.Lock.Do(z.Ctx(), func(context.Context) error { z.store(user, 0); return context.Canceled })
+		time.Sleep(2 * time.Second)
+		z.wantData(user, 0)
+	})
+}
