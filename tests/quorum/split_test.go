@@ -15,7 +15,7 @@ import (
 // leaveStaleKey locks name on one server, as a process does that is killed during an acquire.
 func (f *loadFixture) leaveStaleKey(server int, name string) {
 	f.Servers[server].Do(f.Context(), "EVAL",
-		"redis.call('HSET', KEYS[1], 'dead:1', 1) return redis.call('EXPIRE', KEYS[1], 30)", 1, name)
+		"redis.call('HSET', KEYS[1], 'dead:1000000000000001', 1) return redis.call('EXPIRE', KEYS[1], 30)", 1, name)
 }
 
 // wantOneWinner makes all processes try a lock at the same instant.
