@@ -19,7 +19,8 @@ import (
 // Without the application's prefix, a name selects another key, which is always free. So a
 // command without a prefix looks for the prefixes of the server's clients, and refuses a
 // name that is in use only under one of them. It never adopts that prefix, because two
-// applications may use the same name.
+// applications may use the same name. For that reason run does not search: whether a job
+// starts must not depend on the locks of another application.
 
 const prefixVariable = "HOLDFAST_PREFIX"
 
@@ -28,7 +29,7 @@ const prefixSearchTimeout = 2 * time.Second
 
 func (o *options) addPrefixFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.prefix, "prefix", "", "key prefix that your application's name mapper adds to lock names (default $"+prefixVariable+")")
-	f.BoolVar(&o.noPrefix, "no-prefix", false, "use no prefix, even if a name is in use under one")
+	f.BoolVar(&o.noPrefix, "no-prefix", false, "ignore $"+prefixVariable+", and locks of the same name under a prefix")
 }
 
 // resolvePrefix applies the environment, and warns of a prefix that was probably not
@@ -48,15 +49,16 @@ func (o *options) resolvePrefix() error {
 	return nil
 }
 
-// searchPrefixes returns the result of search, or a zero value if it takes longer than
-// limit or half of the time that ctx has left. The command's own requests report an outage.
-func searchPrefixes[T any](ctx context.Context, limit time.Duration, search func(context.Context) T) T {
+// searchPrefixes returns the result of search, or no finding after prefixSearchTimeout or
+// half of the time that ctx has left. The command's own requests report an outage.
+func searchPrefixes(ctx context.Context, search func(context.Context) prefixFinding) prefixFinding {
+	limit := prefixSearchTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	result, _ := connection.RunUntilDone(ctx, "", func() (T, error) { return search(ctx), nil })
+	result, _ := connection.RunUntilDone(ctx, "", func() (prefixFinding, error) { return search(ctx), nil })
 	return result
 }
 
@@ -72,7 +74,7 @@ func (conn *redisConn) checkPrefix(ctx context.Context, names []string) error {
 	if conn.noPrefix {
 		return nil
 	}
-	found := searchPrefixes(ctx, prefixSearchTimeout, func(ctx context.Context) prefixFinding {
+	found := searchPrefixes(ctx, func(ctx context.Context) prefixFinding {
 		if conn.prefix != "" {
 			return prefixFinding{err: conn.rejectRepeatedPrefix(ctx, names)}
 		}
@@ -97,30 +99,6 @@ func (conn *redisConn) checkPrefix(ctx context.Context, names []string) error {
 		conn.warn("%s", found.hint)
 	}
 	return found.err
-}
-
-// checkPrefix is like that of redisConn, but prints no hints, which cron would mail. wait
-// is what is left of --wait.
-func (r *runner) checkPrefix(ctx context.Context, names []string, wait time.Duration) error {
-	if r.noPrefix {
-		return nil
-	}
-	limit := prefixSearchTimeout
-	if r.wait > 0 {
-		limit = min(limit, max(wait/2, minReplyTime))
-	}
-	conn := r.server
-	return searchPrefixes(ctx, max(limit, 2*r.probeTime), func(ctx context.Context) error {
-		if conn.prefix != "" {
-			return conn.rejectRepeatedPrefix(ctx, names)
-		}
-		prefixes, _ := conn.reader.Prefixes(ctx)
-		if len(prefixes) == 0 {
-			return nil
-		}
-		free, _ := splitByUse(ctx, conn.reader, names)
-		return conn.rejectMissingPrefix(ctx, free, prefixes)
-	})
 }
 
 // rejectMissingPrefix returns a usage error if a name is in use under one of the prefixes.

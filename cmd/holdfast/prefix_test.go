@@ -29,8 +29,7 @@ func TestAMissingPrefixDoesNotMakeAHeldLockFree(t *testing.T) {
 			}
 			for _, line := range []string{
 				"show stock", "show other stock --json", "unlock stock --yes", "wait stock", "deadlocks stock", "wait stock --prefix=",
-				"run stock -- echo ran", "run other stock --prefix= -n -- echo ran",
-				"resize gpus --permits 2", "run gpus --kind semaphore --permits 1 -- echo ran",
+				"resize gpus --permits 2",
 			} {
 				status, out, stderr := runLine(t, url, line)
 				want(t, line, status, cli.ExitUsage, stderr, `--prefix "shop:"`, "--no-prefix")
@@ -38,16 +37,35 @@ func TestAMissingPrefixDoesNotMakeAHeldLockFree(t *testing.T) {
 					t.Errorf("%s: got the output %q, want none", line, out)
 				}
 			}
-			for _, line := range []string{"wait shop:stock --prefix shop:", "run shop:stock --prefix shop: -- true"} {
+			for _, line := range []string{"wait shop:stock --prefix shop:", "show shop:stock --prefix shop:"} {
 				status, _, stderr := runLine(t, url, line)
 				want(t, line, status, cli.ExitUsage, stderr, "already begins with the prefix")
 			}
-			for _, line := range []string{"run stock --no-prefix -- true", "wait stock --no-prefix", "run other -- true", "wait stock --prefix blog:"} {
+			for _, line := range []string{"run stock --no-prefix -- true", "wait stock --no-prefix", "wait other", "wait stock --prefix blog:"} {
 				if status, _, stderr := runLine(t, url, line); status != cli.ExitOK || stderr != "" {
 					t.Errorf("%s: got status %d and %q, want success and no message", line, status, stderr)
 				}
 			}
 		})
+	}
+}
+
+// Applications that share a server may use the same names. A job must not depend on what
+// the others hold, and a user who may only lock must not fill ACL LOG.
+func TestRunIgnoresTheLocksOfOtherPrefixes(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	lock(t, newClient(t, s.Client(t), "billing-7", shopPrefix).RLock("stock"))
+	s.Do(t.Context(), "ACL", "SETUSER", "me", "on", ">pw", "~*", "&*", "+@all", "-scan", "-pubsub")
+	for _, url := range []string{s.Addr(), "me:pw@" + s.Addr()} {
+		for _, line := range []string{"run stock -n -- true", "run shop:stock --prefix shop: -n -- true"} {
+			if status, _, stderr := runLine(t, url, line); status != cli.ExitOK || stderr != "" {
+				t.Errorf("%s: got status %d and %q, want success and no message", line, status, stderr)
+			}
+		}
+	}
+	if log, err := s.Do(t.Context(), "ACL", "LOG").Slice(); err != nil || len(log) > 0 {
+		t.Errorf("ACL LOG: got %v, %v, want no entries", log, err)
 	}
 }
 
