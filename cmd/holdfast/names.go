@@ -99,7 +99,7 @@ func (conn *redisConn) resolveNames(ctx context.Context, args []string, strict b
 			return nil, err
 		}
 	}
-	return names, conn.checkPrefix(ctx, names)
+	return names, nil
 }
 
 // warnOfLookAlikes is best effort: the user of run need not be allowed to inspect locks.

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 )
 
-// Without the application's prefix, a name selects another key, which is always free. So a
-// command without a prefix looks for the prefixes of the server's clients, and refuses a
-// name that is in use only under one of them. It never adopts that prefix, because two
+// Without the application's prefix, a name selects another key, which is always free. So
+// show, unlock and wait look for the prefixes of the server's clients, and refuse a name
+// that is held only under one of them. They never adopt that prefix, because two
 // applications may use the same name. For that reason run does not search: whether a job
 // starts must not depend on the locks of another application.
 
@@ -68,8 +68,8 @@ type prefixFinding struct {
 	hint string // a name may be
 }
 
-// checkPrefix keeps a lock that is in use from passing as free because its prefix is
-// missing, or is given twice.
+// checkPrefix keeps a held lock from passing as free because its prefix is missing, or is
+// given twice.
 func (conn *redisConn) checkPrefix(ctx context.Context, names []string) error {
 	if conn.noPrefix {
 		return nil
@@ -101,7 +101,7 @@ func (conn *redisConn) checkPrefix(ctx context.Context, names []string) error {
 	return found.err
 }
 
-// rejectMissingPrefix returns a usage error if a name is in use under one of the prefixes.
+// rejectMissingPrefix returns a usage error if a name is held under one of the prefixes.
 func (conn *redisConn) rejectMissingPrefix(ctx context.Context, names, prefixes []string) error {
 	for _, prefix := range prefixes {
 		if _, used := splitByUse(ctx, inspect.New(conn.rdb, prefix), names); len(used) > 0 {
@@ -113,7 +113,7 @@ func (conn *redisConn) rejectMissingPrefix(ctx context.Context, names, prefixes 
 	return nil
 }
 
-// rejectRepeatedPrefix returns a usage error if a name is the whole key of a lock in use.
+// rejectRepeatedPrefix returns a usage error if a name is the whole key of a held lock.
 func (conn *redisConn) rejectRepeatedPrefix(ctx context.Context, names []string) error {
 	for _, name := range names {
 		if short, ok := strings.CutPrefix(name, conn.prefix); ok {
@@ -126,17 +126,15 @@ func (conn *redisConn) rejectRepeatedPrefix(ctx context.Context, names []string)
 	return nil
 }
 
-// splitByUse returns the names without a key, and those of locks and synchronizers in use.
-// A name that cannot be read, or whose key holds other data, is in neither list.
+// splitByUse returns the names without a key, and those that have a holder. Any other name,
+// such as that of a rate limiter or one that cannot be read, is in neither list.
 func splitByUse(ctx context.Context, reader *inspect.Reader, names []string) (free, used []string) {
 	locks, _ := reader.Locks(ctx, names...)
-	_ = reader.Count(ctx, locks) // a semaphore then counts as other data
+	_ = reader.Count(ctx, locks) // finds the holders of a semaphore
 	for _, l := range locks {
-		switch l.Kind {
-		case inspect.Free:
+		if l.Kind == inspect.Free {
 			free = append(free, l.Name)
-		case inspect.Other, inspect.Number:
-		default:
+		} else if len(l.Holders) > 0 {
 			used = append(used, l.Name)
 		}
 	}

@@ -28,8 +28,7 @@ func TestAMissingPrefixDoesNotMakeAHeldLockFree(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, line := range []string{
-				"show stock", "show other stock --json", "unlock stock --yes", "wait stock", "deadlocks stock", "wait stock --prefix=",
-				"resize gpus --permits 2",
+				"show stock", "show other stock --json", "unlock stock --yes", "wait stock", "wait stock --prefix=", "show gpus",
 			} {
 				status, out, stderr := runLine(t, url, line)
 				want(t, line, status, cli.ExitUsage, stderr, `--prefix "shop:"`, "--no-prefix")
@@ -66,6 +65,21 @@ func TestRunIgnoresTheLocksOfOtherPrefixes(t *testing.T) {
 	}
 	if log, err := s.Do(t.Context(), "ACL", "LOG").Slice(); err != nil || len(log) > 0 {
 		t.Errorf("ACL LOG: got %v, %v, want no entries", log, err)
+	}
+}
+
+// A rate limiter never goes away, so it would refuse its name forever.
+func TestOnlyCallingAHeldLockFreeIsRefused(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	lock(t, newClient(t, s.Client(t), "billing-7", shopPrefix).RLock("stock"))
+	seedLimiter(t, s.Client(t), "shop:import")
+	for line, wanted := range map[string]int{
+		"deadlocks stock": cli.ExitOK, "resize stock --permits 2": cli.ExitFailure,
+		"wait import": cli.ExitOK, "show import": cli.ExitFree, "unlock import --yes": cli.ExitFree,
+	} {
+		status, _, stderr := runLine(t, s.Addr(), line)
+		want(t, line, status, wanted, stderr)
 	}
 }
 

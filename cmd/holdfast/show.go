@@ -42,6 +42,9 @@ Exits with 3 if one of the locks is free.
 				if err != nil {
 					return err
 				}
+				if err := conn.checkPrefix(ctx, names); err != nil {
+					return err
+				}
 				statuses, partial := conn.readLocks(ctx, names...)
 				err = inspect.IgnorePartial(partial)
 				if err != nil || len(statuses) == 0 {

@@ -51,6 +51,9 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 				if err != nil {
 					return err
 				}
+				if err := conn.checkPrefix(ctx, names); err != nil {
+					return err
+				}
 				statuses, err := conn.readLocks(ctx, names[0])
 				if err != nil {
 					return err

@@ -38,6 +38,9 @@ Exits with 75 if --wait or --timeout expires.`,
 				if err != nil {
 					return err
 				}
+				if err := conn.checkPrefix(ctx, names); err != nil {
+					return err
+				}
 				err = conn.awaitFree(ctx, names[0], once)
 				if errors.Is(err, context.DeadlineExceeded) && o.timeout > 0 {
 					return cli.Exit(cli.ExitBusy, fmt.Errorf("%s is still held after %v", inspect.Quoted(args[0]), o.timeout))
