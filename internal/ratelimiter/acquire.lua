@@ -195,7 +195,7 @@ if keepAlive <= 0 and ARGV[10] ~= '0' then
   keepAlive, reply[4], written = math.max(tonumber(ARGV[10]), interval), 1, true
   redis.call('HSET', KEYS[1], 'keepAliveTime', keepAlive)
 end
-local ttl = math.max(keepAlive, interval + 1)
+local ttl = math.max(keepAlive, interval + 1, state.shortened and redis.call('PTTL', KEYS[9]) or 0)
 if not (written or granted > 0 or keepAlive > 0 and redis.call('PTTL', KEYS[1]) < 0.9 * ttl) then return reply end
 if keepAlive > 0 then redis.call('PEXPIRE', KEYS[1], ttl) else ttl = redis.call('PTTL', KEYS[1]) end
 if perClient and ttl <= 0 then ttl = interval + 1 end -- no other client ever removes these keys

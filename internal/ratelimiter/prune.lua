@@ -103,6 +103,7 @@ return {
   rate = rate, interval = interval, perClient = perClient, keepAlive = tonumber(config[4] or 0) or 0,
   free = free, more = more and not mergeAt, -- more entries may have expired
   now = now, wrote = writes, -- now is the server's time in microseconds
+  shortened = forgotten and true, -- a longer interval may still count the grants
   -- Permits that count as free but are not, and when the first of them return, in Unix ms.
   forgotten = forgotten and forgotten[1] or 0, forgottenUntil = forgotten and forgotten[2] + interval or 0,
 }

@@ -18,7 +18,8 @@ elseif free then
   redis.call('DEL', KEYS[2]) -- it belongs to an unknown rate, so prune.lua recounts it
 end
 if keepAlive > 0 then
-  for _, i in ipairs({1, 2, 3, 4, 5, 6, 8}) do redis.call('PEXPIRE', KEYS[i], math.max(keepAlive, interval + 1)) end
+  local ttl = math.max(keepAlive, interval + 1, redis.call('PTTL', KEYS[9]))
+  for _, i in ipairs({1, 2, 3, 4, 5, 6, 8}) do redis.call('PEXPIRE', KEYS[i], ttl) end
 elseif perClient then
   for _, i in ipairs({3, 5, 6}) do redis.call('PEXPIRE', KEYS[i], interval + 1) end
 end

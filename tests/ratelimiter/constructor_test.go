@@ -161,3 +161,21 @@ func TestALongerIntervalCountsTheGrantsThatAShorterOneRemoved(t *testing.T) {
 		})
 	}
 }
+
+func TestGrantsOfALongerIntervalOutliveAShorterIdleExpiry(t *testing.T) {
+	for variant, rate := range map[string]int{"a refusal": 2, "a grant": 11} {
+		t.Run(variant, func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				long := z.DirectClient().RateLimiter(name, 10, time.Hour, holdfast.WithIdleExpiry(time.Hour))
+				short := z.DirectClient().RateLimiter(name, rate, time.Minute, holdfast.WithIdleExpiry(time.Minute))
+				wantGrants(z, long, 10)
+				wantGrants(z, short, max(rate-10, 0))
+				time.Sleep(2 * time.Minute)
+				wantGrants(z, long, 0)
+				wantGrants(z, short, rate)
+				time.Sleep(time.Hour + time.Minute)
+				z.WantNoKeys("*" + name + "*")
+			})
+		})
+	}
+}
