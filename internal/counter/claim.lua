@@ -19,9 +19,7 @@ twinExists = isCounter and twinExists
 if (user and user ~= KEYS[1] or not user and twinExists and not exists) and redis.call('EXISTS', KEYS[2]) == 1 then
   return {twin = twinExists and twin, proven = user ~= false}
 end
-if twinExists then
-  redis.call('SET', userKey, KEYS[1], 'PX', 2592000000)
-elseif user then
-  redis.call('DEL', userKey)
-end
+-- As a write, DEL also allows SET when Redis is out of memory.
+if user or twinExists then redis.call('DEL', userKey) end
+if twinExists then redis.call('SET', userKey, KEYS[1], 'PX', 2592000000) end
 return false

@@ -17,5 +17,7 @@ elseif not found then
   local newest = run('ratelimiter.grants', {KEYS[2], KEYS[4]}, 0, {}, 0)[2] or ''
   if string.match(string.sub(newest, 1, -5), '^\16[%w_-]+$') then origin = stored == own and own end
 end
-if origin ~= found then redis.call('SET', KEYS[8], origin, 'KEEPTTL') end
+-- Unless the quota changes, a later attempt can record this, so a full Redis fails no refusal.
+local call = origin == own and stored ~= own and redis.call or redis.pcall
+if origin ~= found then call('SET', KEYS[8], origin, 'KEEPTTL') end
 return {origin == own, origin ~= found}

@@ -179,3 +179,13 @@ func TestGrantsOfALongerIntervalOutliveAShorterIdleExpiry(t *testing.T) {
 		})
 	}
 }
+
+func TestALimiterWithoutAnOriginReportsItsLimitWhileRedisIsOutOfMemory(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		l := deploy(z, 1, time.Hour)
+		mustAcquire(z, l, 1)
+		z.Exec("DEL", originKey)
+		z.Exec("CONFIG", "SET", "maxmemory", 1)
+		wantRetryAfter(z, l.TryAcquire(z.Ctx(), 1, 0), time.Hour)
+	})
+}

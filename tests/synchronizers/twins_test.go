@@ -181,3 +181,14 @@ func TestANumberUnderTheOtherNameIsNoTwin(t *testing.T) {
 		})
 	}
 }
+
+func TestANumberUnderTheOtherNameFailsNoCallWhileRedisIsOutOfMemory(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("MSET", "run", 2, "{run}", 7, "gpu", 1, "{gpu}", 7)
+		z.Exec("CONFIG", "SET", "maxmemory", 1)
+		l := z.Client.CountDownLatch("run")
+		z.WantError("CountDownOnce", l.CountDownOnce(z.Ctx(), "a"), nil)
+		z.WantError("Delete", errorOf(l.Delete(z.Ctx())), nil)
+		wantPermits(z, z.Client.Semaphore("gpu"), 1, 0)
+	})
+}
