@@ -6,7 +6,15 @@
 -- Reply    the inner reply
 -- Idempotent if the inner script is.
 local innerArg, workArg = 2, 5 -- workArg is the work name or the count, or else empty
-local other = run('counter.claim', {KEYS[1], KEYS[4]}, 0, {ARGV[1]}, 0)
+-- Before Redis 7.0, a read of the twin that the ACL denies appears in ACL LOG. So skip it if this
+-- latch has the latest generation (see generation.go), or if no work names are involved.
+local alone = false
+if not redis.acl_check_cmd and redis.call('EXISTS', KEYS[4] .. ':holdfast_user') == 0 then
+  local generation, ownMark = redis.call('GET', KEYS[3]), string.sub(ARGV[1], 1, 1) == '{' and '00001' or '00002'
+  local addsWork = ARGV[innerArg] == 'latch.count_down' and ARGV[workArg] ~= ''
+  alone = generation and string.sub(generation, -5) == ownMark or not generation and not addsWork and redis.call('EXISTS', KEYS[4]) == 0
+end
+local other = not alone and run('counter.claim', {KEYS[1], KEYS[4]}, 0, {ARGV[1]}, 0)
 if other and not other.twin then -- Java has opened the twin, and left its work names
   redis.call('DEL', KEYS[4])
   other = run('counter.claim', {KEYS[1], KEYS[4]}, 0, {ARGV[1]}, 0)

@@ -85,3 +85,16 @@ func TestALimiterLeavesOtherDataAlone(t *testing.T) {
 		})
 	}
 }
+
+func TestATwinOutsideTheACLStaysOutOfTheACLLog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		if major, _ := z.Server.Version(); major < 7 {
+			z.Skip("scripts can test permissions from Redis 7.0")
+		}
+		z.Exec("ACL", "SETUSER", "default", "resetkeys", "~*{orders}*")
+		wantGrants(z, z.Client.RateLimiter("{orders}", 2, time.Hour), 2)
+		if entries, err := z.Server.Do(z.Ctx(), "ACL", "LOG").Slice(); len(entries) > 0 || err != nil {
+			z.Errorf("ACL LOG: got %v, %v, want no entries", entries, err)
+		}
+	})
+}

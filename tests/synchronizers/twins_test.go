@@ -192,3 +192,20 @@ func TestANumberUnderTheOtherNameFailsNoCallWhileRedisIsOutOfMemory(t *testing.T
 		wantPermits(z, z.Client.Semaphore("gpu"), 1, 0)
 	})
 }
+
+// Like the documented rules for latches, this one does not permit the name in braces.
+func TestALatchKeepsItsTwinOutOfTheACLLog(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("ACL", "SETUSER", "default", "resetkeys", "~run", "~holdfast_*")
+		l := z.Client.CountDownLatch("run")
+		for range 2 {
+			z.WantError("TrySetCount", errorOf(l.TrySetCount(z.Ctx(), 3)), nil)
+			z.WantError("CountDownOnce", l.CountDownOnce(z.Ctx(), "a"), nil)
+			z.WantError("CountDown", l.CountDown(z.Ctx()), nil)
+			z.WantError("Delete", errorOf(l.Delete(z.Ctx())), nil)
+		}
+		if entries, err := z.Server.Do(z.Ctx(), "ACL", "LOG").Slice(); len(entries) > 0 || err != nil {
+			z.Errorf("ACL LOG: got %v, %v, want no entries", entries, err)
+		}
+	})
+}
