@@ -6,7 +6,7 @@
 local counter, newest = redis.pcall('GET', KEYS[1]), redis.pcall('ZRANGE', KEYS[2], -1, -1, 'WITHSCORES')
 local err = type(counter) == 'table' and counter.err or newest.err
 if err and not string.find(err, 'WRONGTYPE') then error({err = err}, 0) end
-if err or counter and not tonumber(counter) or newest[1] and #newest[1] ~= (string.byte(newest[1]) or 0) + 5 then
+if err or counter and (tonumber(counter) or 0.5) % 1 ~= 0 or newest[1] and #newest[1] ~= (string.byte(newest[1]) or 0) + 5 then
   error('WRONGTYPE the key of the counter or the log stores other data: ' .. KEYS[1] .. ' or ' .. KEYS[2], 0)
 end
 return {tonumber(counter or ''), newest[1], newest[2]}

@@ -70,6 +70,7 @@ func TestALimiterLeavesOtherDataAlone(t *testing.T) {
 		"an interval in words": {"HSET", name, "rate", 100, "interval", "monthly", "type", 0},
 		"a type in words":      {"HSET", name, "rate", 100, "interval", 30, "type", "gold"},
 		"text as the counter":  {"SET", counterKey, "text"},
+		"a price as a counter": {"SET", counterKey, "19.99"},
 		"a hash as the log":    {"HSET", logKey, "parking", 1},
 		"a ranking as the log": {"ZADD", logKey, 1, "parking"},
 	} {
