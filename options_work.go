@@ -42,13 +42,13 @@ func WithDetachedWork() AcquireOption {
 //
 // The function counts as interrupted if it returns a context's error, or if it fails or panics
 // after its own context is done. Do then still returns immediately. The delay ends on time
-// even if the process exits, and waiters are notified. Meanwhile IsLocked reports true, and a
-// single attempt finds the lock busy. The delay may outlast a fixed lease, but a lock that was
-// already lost has none.
+// even if the process exits, and waiters are notified. Meanwhile the lock has a holder without
+// a value, and a single attempt finds it busy. The delay may outlast a fixed lease, but a lock
+// that was already lost has none.
 //
 // The default is 500 ms. A call that waited for longer than it worked has a shorter delay,
-// because its lock may be overloaded. That is 100 ms at first, and then follows the client's
-// recent work under that lock: twice its longest duration, between 20 and 500 ms.
+// because its lock may be overloaded. That is 100 ms, or twice the client's longest recent
+// work under that lock if that is less, but at least 20 ms.
 //
 // The delay must be between 1 ms and ten years, or 0 to release the lock immediately. Only
 // exclusive locks have a delay, and only in Do. For other calls, a positive one is an error.

@@ -9,7 +9,7 @@ import (
 // The default lock delays.
 const (
 	longDelay  = 500 * time.Millisecond
-	shortDelay = 100 * time.Millisecond // until the length of a lock's work is known
+	shortDelay = 100 * time.Millisecond // or less, if a lock's work is known to be short
 	leastDelay = 20 * time.Millisecond
 )
 
@@ -28,7 +28,8 @@ const (
 //
 // A call that waited for longer than it worked was probably interrupted because its lock is
 // overloaded. Such calls are frequent, and the long delay would leave the lock idle most of
-// the time. Their delay is twice the longest recent work, which includes its writes. That
+// the time. Their delay is twice the longest recent work, which includes its writes, but at
+// most shortDelay. A longer one halves the throughput of an overloaded lock with slow work. The
 // estimate starts at half of shortDelay and falls slowly, so that a few quick calls do not
 // hide slow ones.
 type WorkTimes struct {
@@ -72,9 +73,8 @@ func (w *WorkTimes) LockDelay(name string, waited, worked time.Duration) time.Du
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	longest := w.estimate(maphash.String(nameSeed, name))
-	delay := min(max(2*longest, leastDelay), longDelay)
 	if worked > longest { // the estimate does not apply to this work
-		return max(delay, shortDelay)
+		return shortDelay
 	}
-	return delay
+	return min(max(2*longest, leastDelay), shortDelay)
 }

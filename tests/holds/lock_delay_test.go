@@ -303,8 +303,8 @@ func TestTheDelayOfAnOverloadedLockFollowsItsWork(t *testing.T) {
 	}{
 		"unknown work":            {nil, 100 * ms},
 		"short work":              {[]time.Duration{20 * ms}, 40 * ms},
-		"some work is longer":     {[]time.Duration{ms, 60 * ms}, 120 * ms},
-		"slow work":               {[]time.Duration{400 * ms}, lockDelay},
+		"some work is longer":     {[]time.Duration{ms, 40 * ms}, 80 * ms},
+		"slow work":               {[]time.Duration{400 * ms}, 100 * ms},
 		"this work is an outlier": {[]time.Duration{ms}, 100 * ms},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
