@@ -88,57 +88,51 @@ func (s *Section) isNestedIn(outer *Section) bool {
 }
 
 // TryEnter enters the section if that needs no wait, and reports whether it is now entered.
-func (s *Section) TryEnter() bool { return s == nil || s.tryEnterAll() == nil }
-
-// Enter waits until the section is entered, and returns false if wait or closed is done first.
-//
-// A multi lock needs several chains. It waits for one at a time and keeps none of the others
-// meanwhile, so it cannot deadlock with calls that nest its members in another order.
-func (s *Section) Enter(wait context.Context, closed <-chan struct{}) bool {
-	for s != nil {
-		busy := s.tryEnterAll()
-		if busy == nil {
-			break
-		}
-		outer := s.queueIn(busy)
-		select {
-		case outer.gate <- struct{}{}:
-			s.addLevel(outer)
-			continue
-		case <-wait.Done():
-		case <-closed:
-		}
-		outer.dropUser()
-		return false
-	}
-	return true
-}
-
-// tryEnterAll enters the remaining chains and returns nil, or leaves all of them and returns
-// one that is busy.
-func (s *Section) tryEnterAll() (busy *Sections) {
-	if len(s.levels) == len(s.chains) {
-		return nil
-	}
-	var entered *Sections // by Enter
-	if len(s.levels) > 0 {
-		entered = s.levels[0].chain
-	}
-	for _, chain := range s.chains {
-		if chain == entered {
-			continue
-		}
-		outer := s.queueIn(chain)
+func (s *Section) TryEnter() bool {
+	for s != nil && len(s.levels) < len(s.chains) {
+		outer := s.queueIn(s.chains[len(s.levels)])
 		select {
 		case outer.gate <- struct{}{}:
 			s.addLevel(outer)
 		default:
 			outer.dropUser()
 			s.Leave()
-			return chain
+			return false
 		}
 	}
-	return nil
+	return true
+}
+
+// FirstPatience is how long a multi lock first keeps what it has while it waits for a section.
+const FirstPatience = 50 * time.Millisecond
+
+// Enter waits until the section is entered, and returns false if wait or closed is done first.
+//
+// A multi lock needs several chains, which may never be free together, so it enters them in
+// order. A call that nests its members in another order would then deadlock with it. It
+// therefore starts again if the next chain stays busy, with twice the patience.
+func (s *Section) Enter(wait context.Context, closed <-chan struct{}) bool {
+	for patience := FirstPatience; s != nil && len(s.levels) < len(s.chains); {
+		var backOff <-chan time.Time
+		if len(s.levels) > 0 {
+			backOff = time.After(patience)
+		}
+		outer, givesUp := s.queueIn(s.chains[len(s.levels)]), true
+		select {
+		case outer.gate <- struct{}{}:
+			s.addLevel(outer)
+			continue
+		case <-backOff:
+			patience, givesUp = 2*patience, false
+		case <-wait.Done():
+		case <-closed:
+		}
+		outer.dropUser()
+		if s.Leave(); givesUp {
+			return false
+		}
+	}
+	return true
 }
 
 // queueIn returns the level whose gate s must pass, and counts s as one of its users.

@@ -36,6 +36,10 @@ var work = []Mutation{
 		"internal/engine/section.go", "if section.IsStalled() {", "if false {"),
 	mutate("sections: a multi lock keeps its turn while it waits", "TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks",
 		"multilock/acquisition.go", "section.Leave() //", "//"),
+	mutate("sections: a multi lock never backs off", "TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks/both",
+		"internal/holding/section.go", "backOff = time.After(patience)", "_ = patience"),
+	mutate("sections: a multi lock keeps no member for its turn", "TestAReentrantMultiLockDoesNotStarve/one",
+		"multilock/acquisition.go", "context.WithTimeout(a.Wait, patience)", "context.WithTimeout(a.Wait, patience/1000)"),
 	mutate("sections: a quorum has only those of its owners", "TestReentriesOfAQuorumLockTakeTurnsAfterAllMembersWereReplaced",
 		"internal/group/work.go", "chains = append(chains, &outer.sections)", ""),
 }

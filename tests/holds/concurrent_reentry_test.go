@@ -211,6 +211,34 @@ func TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks(t *testing.T) {
 	}
 }
 
+// Two workers keep each member busy, so the members are never free together.
+func TestAReentrantMultiLockDoesNotStarve(t *testing.T) {
+	for name, holdsBoth := range map[string]bool{"one member": false, "both members": true} {
+		t.Run(name, func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				members := []holdfast.Lock{z.Lock, z.Client.RLock("stock")}
+				both, held := z.Client.MultiLock(members...), z.Lock
+				if holdsBoth {
+					held = both
+				}
+				outer, stop := context.WithCancel(z.MustLock(held).Context(z.Context()))
+				var workers sync.WaitGroup
+				defer workers.Wait()
+				defer stop()
+				for i := range 4 {
+					work := func(context.Context) error { time.Sleep(time.Duration(70+13*i) * time.Millisecond); return nil }
+					workers.Go(func() {
+						for members[i%2].Do(outer, work) == nil {
+						}
+					})
+				}
+				time.Sleep(time.Second)
+				z.WantError("the multi lock", both.Do(outer, new(account).deposit, holdfast.WithWait(3*time.Second)), nil)
+			})
+		})
+	}
+}
+
 func TestReentriesOfAQuorumLockTakeTurnsAfterAllMembersWereReplaced(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.Lock = exclusiveLocks()["quorum"](z, z.Client)
