@@ -113,14 +113,18 @@ func TestALongPauseOfAMultiLockDoesNotBlockItsMembers(t *testing.T) {
 }
 
 func TestALongPauseOfAReentryDoesNotBlockItsOwner(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
+	forEachType(t, []string{"plain", "multi", "quorum"}, func(z *fixture.Env, kind string) {
 		p := newProcess(z, 0, withLongPauses)
-		acquire := p.open("plain")
-		outer := z.MustAcquire(acquire)
+		acquire := p.open(kind)
+		outer := z.MustAcquire(acquire, holdfast.WithLease(time.Hour))
 		reenter := func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
-			return acquire(outer.Context(ctx), opts...)
+			h, err := acquire(outer.Context(ctx), opts...)
+			if err != nil {
+				return nil, err
+			}
+			return h, h.Unlock(ctx) // which admits the other reentry
 		}
-		p.down.Store(1)
+		p.down.Store(2)
 		patient := z.StartAcquire(reenter)
 		time.Sleep(time.Second)
 		p.down.Store(0)
