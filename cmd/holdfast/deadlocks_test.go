@@ -52,8 +52,8 @@ func startNested(t *testing.T, outer, inner holdfast.Lock, start <-chan struct{}
 func seedUnconfirmedCycle(t *testing.T, rdb redis.UniversalClient, id, name, extra string) {
 	t.Helper()
 	needs, _ := json.Marshal([]waitgraph.Need{{Key: waitgraph.Key(name)}})
-	calls := fmt.Sprintf(`[{"id":1,"needs":%s,"holds":["%s:1"]%s}]`, needs, id, extra)
-	rdb.HSet(t.Context(), name, id+":1", 1)
+	calls := fmt.Sprintf(`[{"id":1,"needs":%s,"holds":["%s:1000000000000001"]%s}]`, needs, id, extra)
+	rdb.HSet(t.Context(), name, id+":1000000000000001", 1)
 	rdb.Expire(t.Context(), name, time.Hour)
 	if err := rdb.HSet(t.Context(), "holdfast_client:"+id, "calls", calls).Err(); err != nil {
 		t.Fatal(err)

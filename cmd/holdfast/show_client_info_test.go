@@ -33,7 +33,7 @@ func TestShowPrintsSitesAndTraces(t *testing.T) {
 	entry := func(lock, owner, span string) string {
 		return fmt.Sprintf(`{"lock":%q,"owner":%q,"since":%q,"site":"%[1]s/use.go:42","trace":%[4]q,"span":%q}`, lock, owner, publishedAt, trace, span)
 	}
-	rdb.HSet(ctx, "holdfast_client:billing-7", "at", publishedAt, "holds", "["+entry("orders", "billing-7:1", span)+","+
+	rdb.HSet(ctx, "holdfast_client:billing-7", "at", publishedAt, "holds", "["+entry("orders", "billing-7:1000000000000001", span)+","+
 		entry("gpus", "billing-7:17/2", "")+","+entry("seats", "30313233343536373839616263646566", span)+"]")
 
 	status, out, stderr := runCLI(t, url, "show", "orders", "gpus", "seats")
@@ -56,13 +56,13 @@ func seedMalformedClients(t *testing.T, rdb *redis.Client) (names []string) {
 	}
 	quote := func(s string) string { text, _ := json.Marshal(s); return string(text) }
 	list := func(lock, members string) string {
-		return fmt.Sprintf(`[{"lock":%q,"owner":"%[1]s:1","since":%q,%s}]`, lock, publishedAt, members)
+		return fmt.Sprintf(`[{"lock":%q,"owner":"%[1]s:1000000000000001","since":%q,%s}]`, lock, publishedAt, members)
 	}
 	describe := func(text string) []any { return []any{"name", text, "host", text, "program", text, "version", text} }
 	const java = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac"
 	for id, fields := range map[string][]any{
 		"syntax": {"holds", `[{"lock":`, "waits", `{"a":1}`, "calls", strings.Repeat("[", 20_000), "at", evil},
-		"nulls":  {"holds", `[null]`, "waits", `[{"lock":"nulls"}]`, "calls", `[null,{"holds":["nulls:1"],"needs":[null,{"lock":"holdfast_client:string"}]}]`},
+		"nulls":  {"holds", `[null]`, "waits", `[{"lock":"nulls"}]`, "calls", `[null,{"holds":["nulls:1000000000000001"],"needs":[null,{"lock":"holdfast_client:string"}]}]`},
 		"huge":   {"name", huge, "holds", list("huge", `"site":"`+huge+`"`), "calls", huge[:1<<20]},
 		"negative": {
 			"pid", -1, "ttl", -1, "seq", -1, "holds", list("negative", `"lease":-1,"waiters":-1`), "waits", list("negative", `"waiters":-1`),
@@ -86,7 +86,7 @@ func seedMalformedClients(t *testing.T, rdb *redis.Client) (names []string) {
 	rdb.HSet(ctx, "holdfast_client:"+evil+huge[:100_000], "at", publishedAt, "waits", list("long", `"waiters":1`))
 	names = append(names, "string", "list")
 	for _, name := range names {
-		rdb.HSet(ctx, name, name+":1", 1)
+		rdb.HSet(ctx, name, name+":1000000000000001", 1)
 		rdb.Expire(ctx, name, time.Hour)
 	}
 	// The UUID parser accepts any two characters in place of braces.
@@ -132,7 +132,7 @@ func TestMalformedClientInfoProducesHarmlessOutput(t *testing.T) {
 		{"ls", cli.ExitOK, []string{escaped, `\x0…`, "\nstring ", "\nhuge "}},
 		{"ls --json", cli.ExitOK, []string{`\u001b[2J`}},
 		{"show " + names, cli.ExitOK, []string{
-			"holder   " + escaped, "site     " + escaped, "long  held, in a deadlock", "holder   string\n", "ancient:1\n  expires ",
+			"holder   " + escaped, "site     " + escaped, "long  held, in a deadlock", "holder   string\n", "ancient:1000000000000001\n  expires ",
 		}},
 		{"show --json " + names, cli.ExitOK, []string{`"site": "\u001b[2J`, `"deadlocked": true`}},
 		{"deadlocks", cli.ExitDeadlock, []string{"holds  " + escaped + `\xff` + "\n", "waits  for escapes at " + escaped}},

@@ -30,8 +30,8 @@ func unlockCommand(o *options) *cobra.Command {
 If the owner changes in the meantime, nothing is released.
 
 Without --owner or --yes, it shows the holder and asks for confirmation.
---whoever skips the owner check, and also deletes a key that only looks like a
-lock. A read/write lock with several readers needs --owner to release one reader
+--whoever skips the owner check. It never deletes a key that stores other data.
+A read/write lock with several readers needs --owner to release one reader
 or --whoever to release all.
 
 It releases one key on one server. For a quorum lock, repeat it on every server

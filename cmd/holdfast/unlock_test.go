@@ -97,8 +97,8 @@ func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	const readers = 2500
 	fields := []any{"mode", "read"}
 	for i := range readers {
-		fields = append(fields, fmt.Sprint("shop-1:", i+1), 1)
-		rdb.Set(ctx, fmt.Sprint("{catalog}:shop-1:", i+1, ":rwlock_timeout:1"), 1, time.Hour)
+		fields = append(fields, fmt.Sprint("shop-1:", 1_000_000_000_000_001+i), 1)
+		rdb.Set(ctx, fmt.Sprint("{catalog}:shop-1:", 1_000_000_000_000_001+i, ":rwlock_timeout:1"), 1, time.Hour)
 	}
 	rdb.HSet(ctx, "catalog", fields...)
 	rdb.PExpire(ctx, "catalog", time.Hour)
@@ -108,7 +108,7 @@ func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	status, out, stderr := runCLI(t, url, "ls")
 	want(t, "ls", status, cli.ExitOK, out+stderr, "catalog ", "2500 readers, shop-1 …")
 	for i := range readers {
-		if owner := fmt.Sprint("shop-1:", i+1); !slices.Contains(strings.Fields(shown), owner) { // not listed
+		if owner := fmt.Sprint("shop-1:", 1_000_000_000_000_001+i); !slices.Contains(strings.Fields(shown), owner) { // not listed
 			status, _, stderr = runCLI(t, url, "unlock", "catalog", "--owner", owner)
 			want(t, "unlock of one reader", status, cli.ExitOK, stderr)
 			if rdb.HExists(ctx, "catalog", owner).Val() {

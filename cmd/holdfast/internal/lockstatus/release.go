@@ -37,7 +37,7 @@ func (s Status) CheckReleasable(whoever bool) error {
 			inspect.Quoted(s.Name), len(s.Holders)+s.Omitted))
 	case s.isUnverified() && !whoever:
 		return fmt.Errorf(
-			"%s may not be a lock: it has no lease and its client is unknown; use --whoever to delete it anyway",
+			"%s may not be a lock: it has no lease and its client is unknown; use --whoever to release it if it is one",
 			inspect.Quoted(s.Name))
 	}
 	return nil
