@@ -1,5 +1,4 @@
--- Extends the TTL to at least the lease, if the owner holds the lock. A hash with other
--- data is pinned instead.
+-- Extends the TTL to at least the lease, if the owner holds the lock.
 -- KEYS[1]  lock: hash, owner -> hold count
 -- ARGV[1]  lease, ms
 -- ARGV[2]  owner
@@ -21,11 +20,7 @@ if ttl >= lease then
   -- fractions of a millisecond, such as miniredis. Make a no-op write instead, so that a
   -- replica cannot confirm the lease.
   redis.call('HDEL', KEYS[1], '')
-  return {1, ttl < 1e12 and ttl or lease} -- a pin is no lease
+  return {1, ttl}
 end
-if (tonumber(redis.pcall('HLEN', KEYS[1])) or 0) > 1 and run('data.check', {KEYS[1]}, 0, {'some', ''}, 0).err then
-  run('data.pin', {KEYS[1]}, 0, {}, 0)
-else
-  redis.call('PEXPIRE', KEYS[1], lease)
-end
+redis.call('PEXPIRE', KEYS[1], lease)
 return {1, lease}

@@ -1,9 +1,8 @@
 // Package otherdata keeps locks from deleting the application's data. A lock's key is its
 // name, so a program that locks "user:42" may also store a hash there.
 //
-//	check.lua        tells a lock from other data, for every script that writes
+//	check.lua        tells a lock from other data, for the other scripts
 //	guard.lua        makes a force-unlock refuse other data
-//	pin.lua          replaces the lease when a renewal finds other data
 //	leave.lua        replaces the last release, or a PassOn, that finds other data
 //	restore_ttl.lua  returns a TTL that turns out to have been the application's
 //
@@ -36,10 +35,12 @@
 //
 // # The TTL
 //
-// A script cannot tell a lease from a TTL that the application has set. A release therefore
-// removes either, atomically, and reports it. The client knows the lease, and restores any
-// other TTL. If that fails, the data is kept too long instead of being lost.
+// A script cannot tell a lease from a TTL that the application has set. The last release
+// therefore removes either, atomically, and reports it. The client knows the lease, and
+// restores any other TTL. If that fails, the data is kept too long instead of being lost. So
+// is the data under a read/write lock, whose TTL may be the lease of any reader.
 //
-// Data still expires with the lease if no renewal or release follows its write: after a
-// crash, or if a fixed lease ends first.
+// While an owner remains, the key keeps its lease. Otherwise a dead owner would hold the lock
+// forever, even after the application has removed its data. Data therefore expires with the
+// lease if an owner never releases: after a crash, or if a fixed lease ends first.
 package otherdata

@@ -12,8 +12,6 @@ var (
 	checkSource string
 	//go:embed guard.lua
 	guardSource string
-	//go:embed pin.lua
-	pinSource string
 	//go:embed leave.lua
 	leaveSource string
 	//go:embed restore_ttl.lua
@@ -21,13 +19,12 @@ var (
 
 	check      = script.New("data.check", checkSource)
 	guard      = script.New("data.guard", guardSource)
-	pin        = script.New("data.pin", pinSource)
 	leave      = script.New("data.leave", leaveSource)
 	restoreTTL = script.New("data.restore_ttl", restoreTTLSource)
 )
 
 // Scripts returns the Lua scripts of this package, which those of every lock type call.
-func Scripts() []*script.Script { return []*script.Script{check, guard, pin, leave, restoreTTL} }
+func Scripts() []*script.Script { return []*script.Script{check, guard, leave, restoreTTL} }
 
 // Forever exceeds every lease. A TTL of at least this length stands for none.
 const Forever = 1e12 * time.Millisecond

@@ -17,5 +17,5 @@ local lease = math.max(tonumber(ARGV[1]), redis.call('PTTL', KEYS[2]))
 -- The lease key may have expired while other readers kept the hash alive. No writer can
 -- have entered in the meantime, so the hold is still valid.
 if redis.call('PEXPIRE', KEYS[2], lease) == 0 then redis.call('SET', KEYS[2], '1', 'PX', lease) end
-if redis.call('PTTL', KEYS[1]) < lease then run('rlock.renew', {KEYS[1]}, 0, {string.format('%.0f', lease), ARGV[2]}, 0) end
+if redis.call('PTTL', KEYS[1]) < lease then redis.call('PEXPIRE', KEYS[1], lease) end
 return {1, lease}

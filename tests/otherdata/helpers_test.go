@@ -3,6 +3,7 @@ package otherdata
 import (
 	"context"
 	"maps"
+	"path"
 	"slices"
 	"testing"
 	"time"
@@ -33,6 +34,9 @@ var kinds = map[string]func(*holdfast.Client) holdfast.Lock{
 	"write":  func(c *holdfast.Client) holdfast.Lock { return c.ReadWriteLock(key).WriteLock() },
 	"multi":  func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("{orders}:a"), c.RLock(key)) },
 }
+
+// isReadWrite reports whether a subtest is for a kind that restores no TTL.
+func isReadWrite(test string) bool { return path.Base(test) == "read" || path.Base(test) == "write" }
 
 // An env is a fixture.Env with direct access to the lock's key.
 type env struct {
@@ -86,6 +90,13 @@ func (z env) wantData(want hash, ttl time.Duration) {
 	}
 	if got := z.admin.PTTL(z.Ctx(), key).Val(); ttl == 0 && got != -1 || got > ttl || got < ttl-time.Second {
 		z.Errorf("got a TTL of %v, want %v", got, ttl)
+	}
+}
+
+func (z env) wantExpired() {
+	z.Helper()
+	if z.Exists(key) {
+		z.Errorf("got a TTL of %v, want the lock expired", z.admin.PTTL(z.Ctx(), key).Val())
 	}
 }
 
