@@ -1,6 +1,6 @@
 -- Fails if the key stores anything but a lock. doc.go says how a lock is recognized.
 -- KEYS[1]  lock of any type
--- ARGV[1]  "all": read all fields; "some": a sample will do for a large hash with a lease
+-- ARGV[1]  "all": read all fields; "some": a sample will do for a hash with a lease
 -- ARGV[2]  an owner that the caller expects, which helps if HKEYS is denied; may be empty
 -- Reply    {1, 0} if the key is a lock or does not exist, otherwise an error. For the
 --          calling script, that has the field "owners" if it has counted them.
@@ -21,9 +21,13 @@ end
 
 local ttl, maxSize = redis.call('PTTL', KEYS[1]), 250000
 local hasLease = ttl >= 0 and ttl < 1e12
-local complete = size <= (ARGV[1] == 'some' and hasLease and 32 or maxSize)
+local sampled = ARGV[1] == 'some' and hasLease or size > maxSize
 local fields
-if complete then fields = list('HKEYS', KEYS[1]) else fields = list('HRANDFIELD', KEYS[1], '8') end
+if size <= 32 or not sampled then
+  fields = list('HKEYS', KEYS[1])
+elseif redis.acl_check_cmd then -- otherwise ACL LOG could record a denial in each turn
+  fields = list('HRANDFIELD', KEYS[1], '3')
+end
 if not fields and size == 1 and ARGV[2] ~= '' and redis.call('HEXISTS', KEYS[1], ARGV[2]) == 1 then fields = {ARGV[2]} end
 if not fields then
   if size > maxSize then return refusal end
@@ -32,7 +36,9 @@ if not fields then
 end
 
 local owners, others = 0, 0
-for _, field in ipairs(fields) do
+-- Besides the mode and its last owner, any three fields include data.
+for i = 1, sampled and math.min(#fields, 3) or #fields do
+  local field = fields[i]
   local client, number, side = string.match(field, '^([%w_.-]+):(%-?%d+)(.*)$')
   if (side == '' or side == ':write') and (
     #client == 36 and string.find(client, '^%x+%-%x+%-%x+%-%x+%-%x+$') or
@@ -45,5 +51,5 @@ for _, field in ipairs(fields) do
 end
 -- A lone mode with a lease remains if an operator has removed the owners.
 if others == 0 and (owners > 0 or hasLease) then return {1, 0} end
-refusal.owners = complete and owners
+refusal.owners = not sampled and owners
 return refusal

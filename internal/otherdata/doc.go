@@ -21,9 +21,10 @@
 //     the key has no lease. With WithClientID, numbers have 16 digits. Earlier versions
 //     started anywhere below 2^52, so one in 4.5 million of their clients had fewer than 10.
 //
-// A reader samples a hash with more than 32 fields, unless it is about to shorten the TTL.
-// Above 250,000 fields, every script does. If the ACL denies reading the fields, a hash up
-// to that size counts as a lock if it has a lease and a plausible size and mode.
+// A reader samples three fields, unless it is about to shorten the TTL. Above 250,000 fields,
+// every script does. A sample of more than 32 fields needs HRANDFIELD and Redis 7.0. If the
+// fields cannot be read, a hash up to that size counts as a lock if it has a lease and a
+// plausible size and mode.
 //
 // # Who may trust the lock
 //

@@ -2,6 +2,7 @@ package otherdata
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -108,7 +109,11 @@ func TestAReaderDoesNotJoinDataWithAMode(t *testing.T) {
 		for i := range 100 {
 			large[fmt.Sprint("sku:", i)] = "1"
 		}
-		for _, data := range []hash{{"mode": "dark"}, {"mode": "read", "path": "/a"}, large} {
+		hashes := []hash{{"mode": "dark"}, {"mode": "read", "path": "/a"}}
+		if major, _ := z.Server.Version(); major >= 7 {
+			hashes = append(hashes, large)
+		}
+		for _, data := range hashes {
 			for _, ttl := range []time.Duration{0, 20 * time.Second} {
 				z.store(data, ttl)
 				_, err := kinds["read"](z.Client).TryLock(z.Ctx(), 0, 0)
@@ -127,5 +132,34 @@ func TestAWriterDoesNotWaitForDataWithAMode(t *testing.T) {
 		z.store(hash{"mode": "read", "path": "/a"}, 0)
 		_, err := kinds["write"](z.Client).TryLock(z.Ctx(), time.Second, 0)
 		z.WantAdvice("a writer", err, "other data")
+	})
+}
+
+// Readers check the hash in each turn. That must cost the same for any number of them, and
+// must not fill ACL LOG.
+func TestTheCheckOfAReadersTurnIsSmall(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newEnv(t)
+		for _, c := range []*holdfast.Client{z.Client, z.restrictedClient(fixture.ServerACL, fixture.ReadWriteLockACL)} {
+			for _, n := range []int{30, 90} {
+				readers := hash{"mode": "read"}
+				for i := range n {
+					readers[fmt.Sprint("billing:", 2128685551329806+i)] = "1"
+				}
+				z.store(readers, time.Hour)
+				z.Exec("CONFIG", "RESETSTAT")
+				z.MustUnlock(z.MustLock(kinds["read"](c)))
+				var calls int
+				_, stats, _ := strings.Cut(z.admin.Info(z.Ctx(), "commandstats").Val(), "cmdstat_hget:calls=")
+				if _, err := fmt.Sscanf(stats, "%d", &calls); err != nil || calls > 15 {
+					t.Errorf("%d readers: got %d calls of HGET, %v, want at most 15", n, calls, err)
+				}
+				z.clear()
+			}
+		}
+		if log := fmt.Sprint(z.admin.Do(z.Ctx(), "ACL", "LOG").Val()); strings.Contains(log, "hrandfield") {
+			t.Errorf("got %s, want no denial of HRANDFIELD", log)
+		}
 	})
 }
