@@ -51,7 +51,7 @@ func testNodeOutage(t *testing.T, fail func(*redistest.Server)) {
 	other := nameOnNode(t, rdb, c.Nodes[1], "stock:", "")
 	id := strings.TrimPrefix(nameOnNode(t, rdb, dead, "holdfast_client:billing-", ""), "holdfast_client:")
 	for _, name := range []string{name, lost, other} {
-		rdb.HSet(t.Context(), name, id+":17", 1)
+		rdb.HSet(t.Context(), name, id+":1000000000000017", 1)
 		rdb.PExpire(t.Context(), name, 10*time.Minute)
 	}
 	// This cycle needs only the live nodes.
@@ -64,11 +64,11 @@ func testNodeOutage(t *testing.T, fail func(*redistest.Server)) {
 	url := "redis://" + c.Nodes[0].Addr()
 
 	status, out, stderr := runCLI(t, url, "show", name)
-	want(t, "show", status, cli.ExitOK, out, name+"  held\n", id+":17")
+	want(t, "show", status, cli.ExitOK, out, name+"  held\n", id+":1000000000000017")
 	want(t, "show", status, cli.ExitOK, stderr, "part of the cluster is unavailable")
 	status, _, stderr = runCLI(t, url, "wait", lost, "--timeout", "2s")
 	want(t, "wait for a lock on the dead node", status, cli.ExitUnavailable, stderr, "no reply from Redis")
-	status, _, stderr = runCLI(t, url, "unlock", name, "--owner", id+":17")
+	status, _, stderr = runCLI(t, url, "unlock", name, "--owner", id+":1000000000000017")
 	want(t, "unlock", status, cli.ExitOK, stderr, name+" was released")
 	if dead.Running() {
 		return // each request to a paused node takes seconds
@@ -88,7 +88,7 @@ func testNodeOutage(t *testing.T, fail func(*redistest.Server)) {
 	want(t, "deadlocks on live nodes", status, cli.ExitDeadlock, out, "holds  "+stuck)
 	status, out, _ = runCLI(t, url, "deadlocks", lost, "--json")
 	want(t, "deadlocks of a lock on the dead node", status, cli.ExitUnavailable, out, "[]")
-	status, _, stderr = runCLI(t, url, "unlock", lost, "--owner", id+":17")
+	status, _, stderr = runCLI(t, url, "unlock", lost, "--owner", id+":1000000000000017")
 	want(t, "unlock of a lock on the dead node", status, cli.ExitUnavailable, stderr, lost)
 	status, _, stderr = runCLI(t, url, "show", name)
 	want(t, "show of the free lock", status, cli.ExitFree, stderr)
