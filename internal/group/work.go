@@ -60,11 +60,12 @@ func (g *Group) NewSection(ctx context.Context, call Call) *holding.Section {
 	if len(chains) == 0 {
 		return nil
 	}
-	// A rolling restart replaces every owner of a quorum hold, so the hold has a chain too.
+	// A rolling restart replaces every owner of a quorum hold, so the hold has a chain too. It
+	// comes first, because callers may list the members in any order.
 	for _, quorum := range g.quorums() {
 		for _, outer := range HoldsFromContext(ctx) {
 			if outer.group.Kind == "red" && SameMembers(outer.group.Locks, quorum.Locks) && outer.IsLive() {
-				chains = append(chains, &outer.sections)
+				chains = slices.Insert(chains, 0, &outer.sections)
 				break
 			}
 		}

@@ -32,6 +32,8 @@ type Sections struct {
 	// acquiringSince is when an unbroken series of sections began of which none has got its
 	// hold yet. It is zero if the latest one has.
 	acquiringSince time.Time
+
+	hasCollector atomic.Bool // see Section.Enter
 }
 
 // A level is the place of a section in one chain. The chain's mutex guards its fields.
@@ -85,54 +87,6 @@ func (s *Section) isNestedIn(outer *Section) bool {
 		}
 	}
 	return false
-}
-
-// TryEnter enters the section if that needs no wait, and reports whether it is now entered.
-func (s *Section) TryEnter() bool {
-	for s != nil && len(s.levels) < len(s.chains) {
-		outer := s.queueIn(s.chains[len(s.levels)])
-		select {
-		case outer.gate <- struct{}{}:
-			s.addLevel(outer)
-		default:
-			outer.dropUser()
-			s.Leave()
-			return false
-		}
-	}
-	return true
-}
-
-// FirstPatience is how long a multi lock first keeps what it has while it waits for a section.
-const FirstPatience = 50 * time.Millisecond
-
-// Enter waits until the section is entered, and returns false if wait or closed is done first.
-//
-// A multi lock needs several chains, which may never be free together, so it enters them in
-// order. A call that nests its members in another order would then deadlock with it. It
-// therefore starts again if the next chain stays busy, with twice the patience.
-func (s *Section) Enter(wait context.Context, closed <-chan struct{}) bool {
-	for patience := FirstPatience; s != nil && len(s.levels) < len(s.chains); {
-		var backOff <-chan time.Time
-		if len(s.levels) > 0 {
-			backOff = time.After(patience)
-		}
-		outer, givesUp := s.queueIn(s.chains[len(s.levels)]), true
-		select {
-		case outer.gate <- struct{}{}:
-			s.addLevel(outer)
-			continue
-		case <-backOff:
-			patience, givesUp = 2*patience, false
-		case <-wait.Done():
-		case <-closed:
-		}
-		outer.dropUser()
-		if s.Leave(); givesUp {
-			return false
-		}
-	}
-	return true
 }
 
 // queueIn returns the level whose gate s must pass, and counts s as one of its users.

@@ -37,9 +37,11 @@ var work = []Mutation{
 	mutate("sections: a multi lock keeps its turn while it waits", "TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks",
 		"multilock/acquisition.go", "section.Leave() //", "//"),
 	mutate("sections: a multi lock never backs off", "TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks/both",
-		"internal/holding/section.go", "backOff = time.After(patience)", "_ = patience"),
+		"internal/holding/section_wait.go", "time.AfterFunc(keep, kept.Leave)", "time.AfterFunc(time.Hour, kept.Leave)"),
 	mutate("sections: a multi lock keeps no member for its turn", "TestAReentrantMultiLockDoesNotStarve/one",
 		"multilock/acquisition.go", "context.WithTimeout(a.Wait, patience)", "context.WithTimeout(a.Wait, patience/1000)"),
+	mutate("sections: a multi lock collects no turns", "TestAReentrantMultiLockDoesNotStarve/both",
+		"internal/holding/section_wait.go", "if keep == 0 {", "if true {"),
 	mutate("sections: a quorum has only those of its owners", "TestReentriesOfAQuorumLockTakeTurnsAfterAllMembersWereReplaced",
-		"internal/group/work.go", "chains = append(chains, &outer.sections)", ""),
+		"internal/group/work.go", "chains = slices.Insert(chains, 0, &outer.sections)", ""),
 }

@@ -182,61 +182,119 @@ func TestGoroutinesShareAReadHold(t *testing.T) {
 	})
 }
 
-// The goroutines nest the members in both orders, and the caller holds one or both of them.
-func TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks(t *testing.T) {
-	for _, holdsBoth := range []bool{false, true} {
-		t.Run(map[bool]string{false: "one member", true: "both members"}[holdsBoth], func(t *testing.T) {
-			fixture.InVirtualTime(t, func(z *fixture.Env) {
-				members := [2]holdfast.Lock{z.Lock, z.Client.RLock("stock")}
-				both, held := z.Client.MultiLock(members[:]...), z.Lock
-				if holdsBoth {
-					held = both
-				}
-				outer := z.MustLock(held).Context(z.Ctx())
-				var a account
-				for first := range members {
-					inParallel(z, 10, func(i int) error {
-						if time.Sleep(time.Duration(i) * time.Millisecond); i%2 == 1 {
-							return both.Do(outer, a.deposit)
-						}
-						return members[first].Do(outer, func(ctx context.Context) error {
-							time.Sleep(5 * time.Millisecond)
-							return members[1-first].Do(ctx, a.deposit)
-						})
-					})
-				}
-				a.want(z, 20)
-			})
-		})
-	}
+// A heldMulti is a multi lock of two members, of which the caller holds the first or both.
+type heldMulti struct {
+	*fixture.Env
+	members [2]holdfast.Lock
+	both    holdfast.Lock
+	outer   context.Context
 }
 
-// Two workers keep each member busy, so the members are never free together.
-func TestAReentrantMultiLockDoesNotStarve(t *testing.T) {
-	for name, holdsBoth := range map[string]bool{"one member": false, "both members": true} {
-		t.Run(name, func(t *testing.T) {
-			fixture.InVirtualTime(t, func(z *fixture.Env) {
-				members := []holdfast.Lock{z.Lock, z.Client.RLock("stock")}
-				both, held := z.Client.MultiLock(members...), z.Lock
-				if holdsBoth {
-					held = both
-				}
-				outer, stop := context.WithCancel(z.MustLock(held).Context(z.Context()))
-				var workers sync.WaitGroup
-				defer workers.Wait()
-				defer stop()
-				for i := range 4 {
-					work := func(context.Context) error { time.Sleep(time.Duration(70+13*i) * time.Millisecond); return nil }
-					workers.Go(func() {
-						for members[i%2].Do(outer, work) == nil {
-						}
-					})
-				}
-				time.Sleep(time.Second)
-				z.WantError("the multi lock", both.Do(outer, new(account).deposit, holdfast.WithWait(3*time.Second)), nil)
-			})
+func inHeldMulti(t *testing.T, holdsBoth bool, test func(heldMulti)) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		m := heldMulti{Env: z, members: [2]holdfast.Lock{z.Lock, z.Client.RLock("stock")}}
+		m.both = z.Client.MultiLock(m.members[:]...)
+		held := z.Lock
+		if holdsBoth {
+			held = m.both
+		}
+		m.outer = z.MustLock(held).Context(z.Context())
+		test(m)
+	})
+}
+
+func forEachHeldMulti(t *testing.T, test func(heldMulti)) {
+	t.Run("one member", func(t *testing.T) { inHeldMulti(t, false, test) })
+	t.Run("both members", func(t *testing.T) { inHeldMulti(t, true, test) })
+}
+
+func workFor(d time.Duration) func(context.Context) error {
+	return func(context.Context) error { time.Sleep(d); return nil }
+}
+
+// nest runs work under both members, starting with the given one.
+func (m heldMulti) nest(ctx context.Context, first int, work func(context.Context) error) error {
+	return m.members[first].Do(ctx, func(ctx context.Context) error {
+		time.Sleep(5 * time.Millisecond)
+		return m.members[1-first].Do(ctx, work)
+	})
+}
+
+// keepBusy runs n workers that repeat call, until stop is called.
+func (m heldMulti) keepBusy(n int, call func(ctx context.Context, worker int) error) (stop func()) {
+	ctx, cancel := context.WithCancel(m.outer)
+	var workers sync.WaitGroup
+	for i := range n {
+		workers.Go(func() {
+			for call(ctx, i) == nil {
+			}
 		})
 	}
+	time.Sleep(time.Second)
+	return func() { cancel(); workers.Wait() }
+}
+
+func TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks(t *testing.T) {
+	forEachHeldMulti(t, func(m heldMulti) {
+		var a account
+		start := time.Now()
+		for first := range m.members {
+			inParallel(m.Env, 24, func(i int) error {
+				if time.Sleep(time.Duration(i) * time.Millisecond); i%6 == 1 {
+					return m.both.Do(m.outer, a.deposit, holdfast.WithWait(time.Minute))
+				}
+				return m.nest(m.outer, first, a.deposit)
+			})
+		}
+		a.want(m.Env, 48)
+		m.WantWithin(2*time.Second, "the calls", start)
+	})
+}
+
+// The members are never free together, and the queue at the first one takes 2 s.
+func TestAReentrantMultiLockDoesNotStarve(t *testing.T) {
+	forEachHeldMulti(t, func(m heldMulti) {
+		defer m.keepBusy(22, func(ctx context.Context, worker int) error {
+			return m.members[worker/20].Do(ctx, workFor(time.Duration(90+worker)*time.Millisecond))
+		})()
+		m.WantError("the multi lock", m.both.Do(m.outer, workFor(0), holdfast.WithWait(20*time.Second)), nil)
+	})
+}
+
+func TestManyReentrantMultiLocksAreServedAmongNestedLocks(t *testing.T) {
+	inHeldMulti(t, true, func(m heldMulti) {
+		defer m.keepBusy(4, func(ctx context.Context, _ int) error { return m.nest(ctx, 1, workFor(80*time.Millisecond)) })()
+		inParallel(m.Env, 10, func(int) error { return m.both.Do(m.outer, workFor(0), holdfast.WithWait(10*time.Second)) })
+	})
+}
+
+func TestAWaitingMultiLockLeavesAnIdleMemberToOtherGoroutines(t *testing.T) {
+	forEachHeldMulti(t, func(m heldMulti) {
+		inParallel(m.Env, 3, func(i int) (err error) {
+			switch time.Sleep(time.Duration(i) * time.Second); i {
+			case 0:
+				return m.members[1].Do(m.outer, workFor(20*time.Second))
+			case 1:
+				return m.both.Do(m.outer, workFor(0))
+			}
+			for i := 0; i < 15 && err == nil; i++ {
+				err = m.members[0].Do(m.outer, workFor(0), holdfast.WithWait(100*time.Millisecond))
+				time.Sleep(time.Second)
+			}
+			return err
+		})
+	})
+}
+
+func TestReentriesOfAQuorumLockMayListItsMembersInAnyOrder(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		x, y := z.DirectClient().RLock("orders-b"), z.DirectClient().RLock("orders-c")
+		quorums := []holdfast.Lock{z.Client.RedLock(z.Lock, x, y), z.Client.RedLock(y, x, z.Lock)}
+		outer := z.MustLock(quorums[0]).Context(z.Ctx())
+		var a account
+		inParallel(z, 20, func(i int) error { return quorums[i%2].Do(outer, a.deposit, holdfast.WithWait(time.Second)) })
+		a.want(z, 20)
+	})
 }
 
 func TestReentriesOfAQuorumLockTakeTurnsAfterAllMembersWereReplaced(t *testing.T) {
