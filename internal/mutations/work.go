@@ -25,6 +25,8 @@ var work = []Mutation{
 		"internal/holding/work.go", "if !errors.Is(cause, locking.ErrUnlocked) {", "if errors.Is(cause, locking.ErrClosed) {"),
 	mutate("detached work: an enclosing unlock cancels it", "TestTheUnlockOfAnEnclosingHoldDoesNotCancelDetachedWork",
 		"internal/holding/work.go", "if !errors.Is(cause, locking.ErrUnlocked) {", "if !errors.Is(cause, locking.ErrDeadlock) {"),
+	mutate("detached work: its wasted turn counts once", "TestOnlyWastedTurnsStartTheRule",
+		"internal/waitline/order.go", "if w.detached {", "if false {"),
 
 	mutate("sections: every reentry counts as nested", "TestGoroutinesThatReenterOneHoldTakeTurns",
 		"internal/holding/section.go", "s.goroutine == outer.goroutine", "true"),

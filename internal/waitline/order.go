@@ -75,6 +75,9 @@ func (w *Waiter[H]) RecordTurn(turn Turn, ago time.Duration) {
 	case o.isWasted(turn):
 		o.expect(age)
 		o.spend(wasteCost)
+		if w.detached { // it wastes a whole turn, whereas other work stops halfway on average
+			o.spend(wasteCost)
+		}
 		if o.credit == minCredit {
 			o.renew(time.Now())
 			q.firstUncovered = nil

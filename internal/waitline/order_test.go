@@ -53,6 +53,12 @@ func TestOnlyWastedTurnsStartTheRule(t *testing.T) {
 	stay := func(qs *Queues[*int]) { joinRequest(qs, "orders", cancelable) }
 	rest := func(*Queues[*int]) { time.Sleep(time.Minute) }
 	canceled := turns(2, Canceled)
+	detached := func(qs *Queues[*int]) {
+		w := joinRequest(qs, "orders", Request[*int]{Cancelable: true, Detached: true})
+		time.Sleep(time.Second)
+		w.Leave()
+		w.RecordTurn(TimedOut, 0)
+	}
 	for name, c := range map[string]struct {
 		steps  []step
 		starts bool
@@ -60,6 +66,7 @@ func TestOnlyWastedTurnsStartTheRule(t *testing.T) {
 		"timeouts in the queue":    {[]step{timeout(false), timeout(true), timeout(false)}, false},
 		"one wasted turn":          {[]step{turns(1, TimedOut)}, false},
 		"one after many timeouts":  {append(slices.Repeat([]step{timeout(false)}, 4), turns(1, TimedOut)), true},
+		"one of detached work":     {[]step{detached}, true},
 		"two wasted turns":         {[]step{turns(1, TimedOut), turns(1, TimedOut)}, true},
 		"two, far apart":           {[]step{turns(1, TimedOut), rest, turns(1, TimedOut)}, false},
 		"a standing queue":         {[]step{stay, turns(20, Completed), turns(4, TimedOut)}, false},
