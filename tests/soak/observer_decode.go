@@ -140,6 +140,8 @@ func decodeOperation(verb string, keys, args []string) event {
 	switch {
 	case verb == "advisory.guard" && len(args) > 1:
 		e = decodeOperation(args[0], keys, args[1:])
+	case verb == "semaphore.twin" && len(args) > 2:
+		e = decodeOperation(args[1], keys, args[2:])
 	case verb == "advisory.member" && len(args) > 1:
 		e = decodeOperation("advisory.queue", keys, args[1:])
 	case verb == "advisory.queue" && len(args) == 10: // "leave" or "check"
