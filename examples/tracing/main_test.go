@@ -89,12 +89,17 @@ func (s *service) requestSpans() []sdktrace.ReadOnlySpan {
 var (
 	// variable matches what differs between runs: durations and events.
 	variable = regexp.MustCompile(`(?m) +[0-9.]+ ms.*$`)
-	branches = strings.NewReplacer("├─", "  ", "└─", "  ", "│", " ", "evalsha", "eval")
+	branches = strings.NewReplacer("├─", "  ", "└─", "  ", "│", " ")
+	// scriptSpan matches the Redis spans of a lock. Their number and their commands depend on
+	// timing: a client checks its server again after a while, or when the pool has dialed.
+	scriptSpan = regexp.MustCompile(`(?m)(redis\.pipeline )?\beval(sha)?( eval| hget)?$`)
 )
 
-// shape returns the indented span names of a tree, with repeated commands as one.
+// shape returns the indented span names of a tree, with adjacent Redis spans as one.
 func shape(tree string) string {
-	return strings.Join(slices.Compact(strings.Split(branches.Replace(variable.ReplaceAllString(tree, "")), "\n")), "\n")
+	tree = branches.Replace(variable.ReplaceAllString(tree, ""))
+	lines := strings.Split(scriptSpan.ReplaceAllString(tree, "Redis"), "\n")
+	return strings.Join(slices.Compact(lines), "\n")
 }
 
 func TestTheManualShowsTheTreeThatTheExamplePrints(t *testing.T) {
