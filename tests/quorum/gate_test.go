@@ -19,17 +19,21 @@ import (
 // These tests check that clients agree on the gate of a quorum lock. Callers at different
 // gates overtake each other, and a release may notify only the queue of its own gate.
 
+// queues returns how many advisory queues each server has for name, which is 0 or 1.
+func (f *loadFixture) queues(name string) (counts []int) {
+	for _, s := range f.Servers {
+		counts = append(counts, groups.CountKeys(f.T, s, keys.AdvisoryQueue(name)))
+	}
+	return counts
+}
+
 // wantToWaitAtTheFirstServer checks that p's next call for name joins the advisory queue of
 // only that server. It then unlocks held, which blocks the call.
 func (f *loadFixture) wantToWaitAtTheFirstServer(p groups.Process, name string, held holdfast.Hold) {
 	f.Helper()
 	w := fixture.StartWaiter(f.Context(), p.Quorum(name))
 	time.Sleep(200 * ms)
-	var got []int
-	for _, s := range f.Servers {
-		got = append(got, groups.CountKeys(f.T, s, keys.AdvisoryQueue(name)))
-	}
-	if want := []int{1, 0, 0}; !slices.Equal(got, want) {
+	if got, want := f.queues(name), []int{1, 0, 0}; !slices.Equal(got, want) {
 		f.Errorf("%s: got %v queues on the servers, want %v", name, got, want)
 	}
 	groups.MustUnlock(f.T, held)
@@ -57,6 +61,39 @@ func TestAReleaseDuringAProbeDoesNotMoveTheGate(t *testing.T) {
 			groups.WantErr(t, "Lock", w.Err, nil)
 			f.wantToWaitAtTheFirstServer(waiter, name, w.Hold)
 		}
+	})
+}
+
+// The client has not heard from the first two servers since their stall. If it waited at the
+// third, callers at three gates could each keep the others from a majority.
+func TestNoCallWaitsAtTheLastServerAfterTheOthersHaveStalled(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p, holder := f.connect(f.NewProcess()), f.connect(f.NewProcess())
+		f.contend(p, holder, "orders")
+		held := groups.MustLock(t, holder.Quorum("orders"))
+		time.Sleep(5 * ms)
+		for _, s := range f.Servers[:2] {
+			s.SetRoundTrip(time.Second)
+		}
+		_, err := p.Quorum("another").TryLock(t.Context(), 0, 400*ms)
+		groups.WantErr(t, "TryLock during the stall", err, holdfast.ErrUnavailable)
+		time.Sleep(ms) // the round's votes end after the call
+		for _, s := range f.Servers[:2] {
+			s.SetRoundTrip(ms)
+		}
+
+		w := fixture.StartWaiter(t.Context(), p.Quorum("orders"))
+		time.Sleep(200 * ms)
+		// Either of the first two servers may be the one whose reply decides the round.
+		if got := f.queues("orders"); got[0]+got[1] != 1 || got[2] != 0 {
+			t.Errorf("got %v queues on the servers, want one on the first or second", got)
+		}
+		groups.MustUnlock(t, held)
+		redistest.Await(t, time.Second, "the waiter acquires", w.Done)
+		groups.WantErr(t, "Lock", w.Err, nil)
+		groups.MustUnlock(t, w.Hold)
 	})
 }
 
