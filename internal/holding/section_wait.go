@@ -81,17 +81,7 @@ func (s *Section) enterFreeChains() (outer *level) {
 // turns that s has after the time keep. A timer does that, because a new select would lose its
 // place in the gate's queue.
 func (s *Section) passGate(outer *level, keep time.Duration, done, closed <-chan struct{}) bool {
-	if keep == 0 {
-		s.Leave()
-	} else {
-		kept := &Section{levels: s.levels}
-		timer := time.AfterFunc(keep, kept.Leave)
-		defer func() {
-			if !timer.Stop() {
-				s.levels = nil
-			}
-		}()
-	}
+	defer s.KeepFor(keep)()
 	select {
 	case outer.gate <- struct{}{}:
 		return true
@@ -100,4 +90,20 @@ func (s *Section) passGate(outer *level, keep time.Duration, done, closed <-chan
 	}
 	outer.dropUser()
 	return false
+}
+
+// KeepFor gives up the turns that s has after the time keep, unless stop is called first. The
+// caller must not use s until it has called stop.
+func (s *Section) KeepFor(keep time.Duration) (stop func()) {
+	if keep == 0 {
+		s.Leave()
+		return func() {}
+	}
+	kept := &Section{levels: s.levels}
+	timer := time.AfterFunc(keep, kept.Leave)
+	return func() {
+		if !timer.Stop() {
+			s.levels = nil
+		}
+	}
 }

@@ -286,6 +286,39 @@ func TestAWaitingMultiLockLeavesAnIdleMemberToOtherGoroutines(t *testing.T) {
 	})
 }
 
+// A goroutine that has its turn waits for the second member, so keeping that member never helps.
+func TestAReentrantMultiLockIsServedAmongGoroutinesThatNestAContendedMember(t *testing.T) {
+	inHeldMulti(t, false, func(m heldMulti) {
+		elsewhere := m.DirectClient().RLock("stock")
+		defer m.keepBusy(4, func(ctx context.Context, worker int) error {
+			if worker%2 == 0 {
+				return errors.Join(elsewhere.Do(m.Context(), workFor(90*time.Millisecond)), ctx.Err())
+			}
+			return m.nest(ctx, 0, workFor(80*time.Millisecond))
+		})()
+		m.WantError("the multi lock", m.both.Do(m.outer, workFor(0), holdfast.WithWait(5*time.Second)), nil)
+	})
+}
+
+func TestALongWaitForItsTurnDoesNotMakeAMultiLockKeepAMemberForLong(t *testing.T) {
+	inHeldMulti(t, false, func(m heldMulti) {
+		inParallel(m.Env, 4, func(i int) error {
+			switch time.Sleep(time.Duration(i) * time.Second); i {
+			case 0:
+				return m.members[0].Do(m.outer, workFor(20*time.Second))
+			case 1:
+				return m.both.Do(m.outer, workFor(0))
+			case 2:
+				return m.members[1].Do(m.Context(), workFor(19*time.Second))
+			}
+			return m.members[0].Do(m.outer, func(ctx context.Context) error {
+				time.Sleep(2 * time.Second) // the multi lock gets the second member meanwhile
+				return m.members[1].Do(ctx, workFor(0), holdfast.WithWait(2*time.Second))
+			})
+		})
+	})
+}
+
 func TestReentriesOfAQuorumLockMayListItsMembersInAnyOrder(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		x, y := z.DirectClient().RLock("orders-b"), z.DirectClient().RLock("orders-c")
