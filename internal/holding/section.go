@@ -33,7 +33,7 @@ type Sections struct {
 	// hold yet. It is zero if the latest one has.
 	acquiringSince time.Time
 
-	hasCollector atomic.Bool // see Section.Enter
+	collectors []*collector // those that need this chain
 }
 
 // A level is the place of a section in one chain. The chain's mutex guards its fields.

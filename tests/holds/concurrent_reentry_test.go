@@ -319,6 +319,42 @@ func TestALongWaitForItsTurnDoesNotMakeAMultiLockKeepAMemberForLong(t *testing.T
 	})
 }
 
+func TestAMultiLockThatWaitsForAThirdLockDoesNotStarveAnother(t *testing.T) {
+	inHeldMulti(t, true, func(m heldMulti) {
+		third := m.Client.RLock("users")
+		outer := m.MustLock(third).Context(m.outer)
+		inner := fixture.StartWaiter(outer, third)
+		<-inner.Done
+		blocked := fixture.StartWaiter(outer, m.Client.MultiLock(m.members[0], third))
+		time.Sleep(time.Second)
+		stop := m.keepBusy(4, func(ctx context.Context, worker int) error {
+			return m.members[worker%2].Do(ctx, workFor(time.Duration(70+13*worker)*time.Millisecond))
+		})
+		m.WantError("the multi lock", m.both.Do(m.outer, workFor(0), holdfast.WithWait(5*time.Second)), nil)
+		stop()
+		m.MustUnlock(inner.Hold)
+		m.AwaitAndUnlock(time.Second, blocked)
+	})
+}
+
+func TestReentrantMultiLocksThatOverlapAreAllServed(t *testing.T) {
+	inHeldMulti(t, true, func(m heldMulti) {
+		locks := []holdfast.Lock{m.members[0], m.members[1], m.Client.RLock("users")}
+		m.outer = m.MustLock(locks[2]).Context(m.outer)
+		defer m.keepBusy(6, func(ctx context.Context, worker int) error {
+			return locks[worker%3].Do(ctx, workFor(time.Duration(70+13*worker)*time.Millisecond))
+		})()
+		end := time.Now().Add(time.Minute)
+		inParallel(m.Env, 9, func(i int) (err error) {
+			multi, work := m.Client.MultiLock(locks[i%2:]...), workFor(time.Duration(30+i)*time.Millisecond)
+			for err == nil && time.Now().Before(end) {
+				err = multi.Do(m.outer, work, holdfast.WithWait(40*time.Second))
+			}
+			return err
+		})
+	})
+}
+
 func TestReentriesOfAQuorumLockMayListItsMembersInAnyOrder(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		x, y := z.DirectClient().RLock("orders-b"), z.DirectClient().RLock("orders-c")
