@@ -152,10 +152,21 @@ func (s *Section) KeepFor(keep time.Duration) (stop func()) {
 		return func() {}
 	}
 	kept := &Section{levels: s.levels}
+	s.setAcquiringSince(time.Time{}) // the calls behind s must not mistake this wait for an outage
 	timer := time.AfterFunc(keep, kept.Leave)
 	return func() {
 		if !timer.Stop() {
 			s.levels = nil
 		}
+		s.setAcquiringSince(time.Now())
+	}
+}
+
+// setAcquiringSince sets that time in the chains that s has entered.
+func (s *Section) setAcquiringSince(since time.Time) {
+	for _, l := range s.levels {
+		l.chain.mu.Lock()
+		l.chain.acquiringSince = since
+		l.chain.mu.Unlock()
 	}
 }

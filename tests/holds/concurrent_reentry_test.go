@@ -355,6 +355,22 @@ func TestReentrantMultiLocksThatOverlapAreAllServed(t *testing.T) {
 	})
 }
 
+func TestATurnThatAMultiLockKeepsIsNotReportedAsAnOutage(t *testing.T) {
+	forEachHeldMulti(t, func(m heldMulti) {
+		defer m.keepBusy(4, func(ctx context.Context, worker int) error {
+			return m.members[worker%2].Do(ctx, workFor(time.Duration(500+43*worker)*time.Millisecond))
+		})()
+		w := fixture.StartWaiter(m.outer, m.both, holdfast.WithWait(30*time.Second))
+		defer m.AwaitAndUnlock(30*time.Second, w)
+		for range 100 {
+			err := m.members[0].Do(m.outer, workFor(0), holdfast.WithWait(100*time.Millisecond))
+			if errors.Is(err, holdfast.ErrUnavailable) {
+				m.Fatalf("got %v, want %v", err, holdfast.ErrNotAcquired)
+			}
+		}
+	})
+}
+
 func TestReentriesOfAQuorumLockMayListItsMembersInAnyOrder(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		x, y := z.DirectClient().RLock("orders-b"), z.DirectClient().RLock("orders-c")
