@@ -42,7 +42,7 @@ var work = []Mutation{
 		"multilock/acquisition.go", "KeepFor(a.expiredPatience)", "KeepFor(0)"),
 	mutate("sections: a multi lock never backs off", "TestAReentrantMultiLockDoesNotDeadlockWithNestedLocks/both",
 		"internal/holding/section_wait.go", "time.AfterFunc(keep, kept.Leave)", "time.AfterFunc(time.Hour, kept.Leave)"),
-	mutate("sections: a multi lock keeps no member for its turn", "TestAReentrantMultiLockDoesNotStarve/one",
+	mutate("sections: a multi lock keeps no member for its turn", "TestAReentrantMultiLockIsServedAmongGoroutinesThatNestInReverse",
 		"multilock/acquisition.go", "context.WithTimeout(a.Wait, patience)", "context.WithTimeout(a.Wait, patience/1000)"),
 	mutate("sections: a multi lock collects no turns", "TestAReentrantMultiLockDoesNotStarve/both",
 		"internal/holding/section_wait.go", "if keep == 0 {", "if true {"),

@@ -371,6 +371,19 @@ func TestATurnThatAMultiLockKeepsIsNotReportedAsAnOutage(t *testing.T) {
 	})
 }
 
+// The holder of the second member waits for its turn at the first, so keeping that turn never helps.
+func TestAReentrantMultiLockIsServedAmongGoroutinesThatNestInReverse(t *testing.T) {
+	inHeldMulti(t, false, func(m heldMulti) {
+		defer m.keepBusy(4, func(ctx context.Context, worker int) error {
+			if worker%2 == 0 {
+				return m.members[0].Do(ctx, workFor(90*time.Millisecond))
+			}
+			return m.nest(ctx, 1, workFor(80*time.Millisecond))
+		})()
+		m.WantError("the multi lock", m.both.Do(m.outer, workFor(0), holdfast.WithWait(5*time.Second)), nil)
+	})
+}
+
 func TestReentriesOfAQuorumLockMayListItsMembersInAnyOrder(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		x, y := z.DirectClient().RLock("orders-b"), z.DirectClient().RLock("orders-c")
