@@ -33,7 +33,7 @@ type Sections struct {
 	// hold yet. It is zero if the latest one has.
 	acquiringSince time.Time
 
-	collectors []*collector // those that need this chain
+	hasCollector atomic.Bool // see Section.Enter
 }
 
 // A level is the place of a section in one chain. The chain's mutex guards its fields.

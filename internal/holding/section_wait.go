@@ -2,7 +2,6 @@ package holding
 
 import (
 	"context"
-	"slices"
 	"time"
 )
 
@@ -29,34 +28,25 @@ func (s *Section) TryEnter() bool {
 // A multi lock needs several chains, which may never be free together, so it must keep its
 // turns in some while it queues in the next. That deadlocks with a call that nests the members
 // in another order, and leaves idle members unused. It therefore gives those turns up after a
-// time, which doubles whenever it expires, but stays in the queue. Of the calls with the same
-// chains, only one collects turns in this way, because the delays of many would add up. The
-// others queue without any.
+// time, which doubles whenever it expires, but stays in the queue. Only one multi lock collects
+// turns in this way, because the delays of many would add up. The others queue without any.
 func (s *Section) Enter(wait context.Context, closed <-chan struct{}) bool {
 	if s == nil {
 		return true
 	}
-	c, collects := &collector{slices.Clone(s.chains)}, false
-	defer copy(s.chains, c.chains)
+	first, collects := s.chains[0], false
 	for patience := FirstPatience; ; {
 		outer := s.enterFreeChains()
 		if outer == nil {
 			return true
 		}
 		busy := len(s.levels)
-		if !collects && busy > 0 && c.start() {
+		if !collects && busy > 0 && first.hasCollector.CompareAndSwap(false, true) {
 			collects = true
-			defer c.stop()
+			defer first.hasCollector.Store(false)
 		}
 		var keep time.Duration
 		if collects && busy > 0 {
-			if !slices.Equal(s.chains, c.chains) && !c.isAlone() {
-				// Collectors that keep turns in different orders would deadlock each other.
-				outer.dropUser()
-				s.Leave()
-				copy(s.chains, c.chains)
-				continue
-			}
 			keep = patience
 		}
 		if !s.passGate(outer, keep, wait.Done(), closed) {
@@ -70,48 +60,6 @@ func (s *Section) Enter(wait context.Context, closed <-chan struct{}) bool {
 		s.chains[len(s.levels)], s.chains[busy] = s.chains[busy], s.chains[len(s.levels)]
 		s.addLevel(outer)
 	}
-}
-
-// A collector is a call that may keep turns while it waits for another; see Section.Enter.
-type collector struct {
-	chains []*Sections // in their original order
-}
-
-// start registers c with its chains, unless they have a collector that needs the same ones. One
-// that needs others does not count, because it may wait for those indefinitely.
-func (c *collector) start() bool {
-	for i, chain := range c.chains {
-		chain.mu.Lock()
-		taken := i == 0 && slices.ContainsFunc(chain.collectors, func(other *collector) bool {
-			return slices.Equal(other.chains, c.chains)
-		})
-		if !taken {
-			chain.collectors = append(chain.collectors, c)
-		}
-		chain.mu.Unlock()
-		if taken {
-			return false
-		}
-	}
-	return true
-}
-
-// stop reverses start.
-func (c *collector) stop() {
-	for _, chain := range c.chains {
-		chain.mu.Lock()
-		chain.collectors = slices.DeleteFunc(chain.collectors, func(other *collector) bool { return other == c })
-		chain.mu.Unlock()
-	}
-}
-
-// isAlone reports whether c is the only collector of all its chains.
-func (c *collector) isAlone() bool {
-	return !slices.ContainsFunc(c.chains, func(chain *Sections) bool {
-		chain.mu.Lock()
-		defer chain.mu.Unlock()
-		return slices.ContainsFunc(chain.collectors, func(other *collector) bool { return other != c })
-	})
 }
 
 // enterFreeChains enters the remaining chains in order, and returns nil if all were free.

@@ -46,8 +46,6 @@ var work = []Mutation{
 		"multilock/acquisition.go", "context.WithTimeout(a.Wait, patience)", "context.WithTimeout(a.Wait, patience/1000)"),
 	mutate("sections: a multi lock collects no turns", "TestAReentrantMultiLockDoesNotStarve/both",
 		"internal/holding/section_wait.go", "if keep == 0 {", "if true {"),
-	mutate("sections: a collector of other locks counts", "TestAMultiLockThatWaitsForAThirdLockDoesNotStarveAnother",
-		"internal/holding/section_wait.go", "slices.Equal(other.chains, c.chains)", "true"),
 	mutate("sections: a quorum has only those of its owners", "TestReentriesOfAQuorumLockTakeTurnsAfterAllMembersWereReplaced",
 		"internal/group/work.go", "chains = slices.Insert(chains, 0, &outer.sections)", ""),
 }

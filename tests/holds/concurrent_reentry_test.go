@@ -319,42 +319,6 @@ func TestALongWaitForItsTurnDoesNotMakeAMultiLockKeepAMemberForLong(t *testing.T
 	})
 }
 
-func TestAMultiLockThatWaitsForAThirdLockDoesNotStarveAnother(t *testing.T) {
-	inHeldMulti(t, true, func(m heldMulti) {
-		third := m.Client.RLock("users")
-		outer := m.MustLock(third).Context(m.outer)
-		inner := fixture.StartWaiter(outer, third)
-		<-inner.Done
-		blocked := fixture.StartWaiter(outer, m.Client.MultiLock(m.members[0], third))
-		time.Sleep(time.Second)
-		stop := m.keepBusy(4, func(ctx context.Context, worker int) error {
-			return m.members[worker%2].Do(ctx, workFor(time.Duration(70+13*worker)*time.Millisecond))
-		})
-		m.WantError("the multi lock", m.both.Do(m.outer, workFor(0), holdfast.WithWait(5*time.Second)), nil)
-		stop()
-		m.MustUnlock(inner.Hold)
-		m.AwaitAndUnlock(time.Second, blocked)
-	})
-}
-
-func TestReentrantMultiLocksThatOverlapAreAllServed(t *testing.T) {
-	inHeldMulti(t, true, func(m heldMulti) {
-		locks := []holdfast.Lock{m.members[0], m.members[1], m.Client.RLock("users")}
-		m.outer = m.MustLock(locks[2]).Context(m.outer)
-		defer m.keepBusy(6, func(ctx context.Context, worker int) error {
-			return locks[worker%3].Do(ctx, workFor(time.Duration(70+13*worker)*time.Millisecond))
-		})()
-		end := time.Now().Add(time.Minute)
-		inParallel(m.Env, 9, func(i int) (err error) {
-			multi, work := m.Client.MultiLock(locks[i%2:]...), workFor(time.Duration(30+i)*time.Millisecond)
-			for err == nil && time.Now().Before(end) {
-				err = multi.Do(m.outer, work, holdfast.WithWait(40*time.Second))
-			}
-			return err
-		})
-	})
-}
-
 func TestATurnThatAMultiLockKeepsIsNotReportedAsAnOutage(t *testing.T) {
 	forEachHeldMulti(t, func(m heldMulti) {
 		defer m.keepBusy(4, func(ctx context.Context, worker int) error {
@@ -381,6 +345,22 @@ func TestAReentrantMultiLockIsServedAmongGoroutinesThatNestInReverse(t *testing.
 			return m.nest(ctx, 1, workFor(80*time.Millisecond))
 		})()
 		m.WantError("the multi lock", m.both.Do(m.outer, workFor(0), holdfast.WithWait(5*time.Second)), nil)
+	})
+}
+
+// Only keeping the second member's turn helps, and a multi lock must do so although another waits.
+func TestOverlappingMultiLocksAreServedAmongGoroutinesThatNestInReverse(t *testing.T) {
+	inHeldMulti(t, true, func(m heldMulti) {
+		third := m.Client.RLock("users")
+		m.outer = m.MustLock(third).Context(m.outer)
+		defer m.keepBusy(4, func(ctx context.Context, worker int) error {
+			if worker%2 == 0 {
+				return m.members[0].Do(ctx, workFor(90*time.Millisecond))
+			}
+			return m.nest(ctx, 1, workFor(80*time.Millisecond))
+		})()
+		multis := []holdfast.Lock{m.both, m.Client.MultiLock(m.members[0], m.members[1], third)}
+		inParallel(m.Env, 2, func(i int) error { return multis[i].Do(m.outer, workFor(0), holdfast.WithWait(20*time.Second)) })
 	})
 }
 
