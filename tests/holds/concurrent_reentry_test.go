@@ -319,6 +319,21 @@ func TestALongWaitForItsTurnDoesNotMakeAMultiLockKeepAMemberForLong(t *testing.T
 	})
 }
 
+func TestReentrantMultiLocksAreServedAmongSlowWork(t *testing.T) {
+	inHeldMulti(t, false, func(m heldMulti) {
+		defer m.keepBusy(2, func(ctx context.Context, worker int) error {
+			return m.members[1-worker].Do(ctx, workFor(time.Duration(1500+166*worker)*time.Millisecond))
+		})()
+		inParallel(m.Env, 3, func(int) (err error) {
+			for range 10 {
+				err = errors.Join(err, m.both.Do(m.outer, workFor(500*time.Millisecond), holdfast.WithWait(15*time.Second)))
+				time.Sleep(1500 * time.Millisecond)
+			}
+			return err
+		})
+	})
+}
+
 func TestATurnThatAMultiLockKeepsIsNotReportedAsAnOutage(t *testing.T) {
 	forEachHeldMulti(t, func(m heldMulti) {
 		defer m.keepBusy(4, func(ctx context.Context, worker int) error {
