@@ -43,9 +43,12 @@ func TestCallersSendASaturatedServerFewDuplicates(t *testing.T) {
 	}
 }
 
-// A round of renewals takes the server 0.7 s, which is several retry intervals. All holds
+// A round of renewals takes the server 0.6 s, which is several retry intervals. All holds
 // survive, with at most 20% more renewals than were due and at most 300 PINGs. The first
 // failover probe also verifies each hold, unless its renewals are frequent enough.
+//
+// A round must take less than a third of the shorter lease. Otherwise the server is overloaded,
+// and the holds survive only if the scheduler happens to keep each round in one call.
 func TestRenewalsSendASlowServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	const locks, duration = 100, 7 * time.Second
@@ -54,7 +57,7 @@ func TestRenewalsSendASlowServerFewDuplicates(t *testing.T) {
 			s := newSlowServer(t, holdfast.WithWatchdogTimeout(lease))
 			holds := make([]holdfast.Hold, locks)
 			s.forEachJob(locks, func(i int) { holds[i] = s.MustLock(s.Client.RLock(fixture.JobName(i))) })
-			s.setOpTime(7 * time.Millisecond)
+			s.setOpTime(6 * time.Millisecond)
 			time.Sleep(duration)
 			due := locks * int(duration/(lease/3))
 			s.wantAtMost(due*12/10+verifications, 300)
@@ -65,6 +68,21 @@ func TestRenewalsSendASlowServerFewDuplicates(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A verification would add to the load of a server that can barely keep up with the renewals.
+func TestTheFirstFailoverProbeVerifiesNoHoldThatIsRenewedSoon(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const locks = 20
+		s := newSlowServer(t, holdfast.WithWatchdogTimeout(2*time.Second))
+		s.forEachJob(locks, func(i int) { s.MustLock(s.Client.RLock(fixture.JobName(i))) })
+		s.setOpTime(0)
+		time.Sleep(1600 * time.Millisecond)
+		if got := s.received().ops; got != 2*locks {
+			t.Errorf("got %d operations, want two renewals for each of %d locks", got, locks)
+		}
+	})
 }
 
 // The client has seen no slow reply yet when a long command delays its renewals. The
