@@ -319,6 +319,24 @@ func TestALongWaitForItsTurnDoesNotMakeAMultiLockKeepAMemberForLong(t *testing.T
 	})
 }
 
+func TestALongWaitForAMemberDoesNotMakeAMultiLockKeepItFromOtherClients(t *testing.T) {
+	inHeldMulti(t, false, func(m heldMulti) {
+		elsewhere := m.DirectClient().RLock("stock")
+		inParallel(m.Env, 4, func(i int) error {
+			switch time.Sleep(time.Duration(i) * time.Second); i {
+			case 0:
+				return elsewhere.Do(m.Context(), workFor(10*time.Second))
+			case 1:
+				return m.both.Do(m.outer, workFor(0))
+			case 2:
+				return m.members[0].Do(m.outer, workFor(20*time.Second))
+			}
+			time.Sleep(7*time.Second + 100*time.Millisecond) // the multi lock has got the member
+			return elsewhere.Do(m.Context(), workFor(0), holdfast.WithWait(500*time.Millisecond))
+		})
+	})
+}
+
 func TestReentrantMultiLocksAreServedAmongSlowWork(t *testing.T) {
 	inHeldMulti(t, false, func(m heldMulti) {
 		defer m.keepBusy(2, func(ctx context.Context, worker int) error {
