@@ -2,11 +2,12 @@ package waiting
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -35,69 +36,79 @@ var privateKinds = append([]contendedKind{
 	}},
 }, contendedKinds[:3]...)
 
-// takeTurns lets goroutines of a slow client use one lock for some seconds, while the client
-// also waits for jobs. It counts the turns. The lock is first held by others for heldFor.
-func takeTurns(t *testing.T, kind contendedKind, goroutines, jobs int, heldFor time.Duration) int64 {
-	const seconds = 10
+// wantFewTurnsInTheWindow lets goroutines of a slow client take turns at one lock, while the
+// client's waiters for jobs keep the window full. Another client first has the lock for heldFor.
+//
+// Three turns wait in the window after each refusal that the client's own holds do not explain,
+// and so do the first three of a multi or quorum lock. If a refusal arrives together with the
+// reply to the client's release, the scheduler decides whether it is explained. The test
+// therefore counts the delayed turns. It cannot compare the throughput, because three of them
+// take as long as forty others.
+func wantFewTurnsInTheWindow(t *testing.T, kind contendedKind, goroutines int, heldFor time.Duration) {
+	const (
+		jobs, turns, maxDelayed = 200, 100, 12
+		longGap                 = 600 * time.Millisecond // the window takes a second or more
+	)
 	z := fixture.New(t)
-	slow, _ := useSlowClient(z, 20*time.Millisecond)
+	slow := new(atomic.Bool)
+	short, long := uneven(slow, 20*time.Millisecond), uneven(slow, 50*time.Millisecond)
+	z.Client = z.NewClient(z.Server.Client(t, func(o *redis.Options) {
+		o.Dialer = redistest.SlowPath(func() time.Duration {
+			if time.Now().Unix()%5 == 4 { // a steady delay would end the backlog after 8 s
+				return long()
+			}
+			return short()
+		})
+	}))
 	z.Lock = z.Client.RLock("warm-up")
 	startBacklog(z, jobs, slow)
 	if heldFor > 0 {
 		z.MustLock(z.Other, holdfast.WithLease(heldFor))
 	}
 	var wg sync.WaitGroup
-	var turns atomic.Int64
-	end := time.Now().Add(seconds * time.Second)
+	var taken, delayed, previous atomic.Int64 // previous is when the last turn began
+	start := time.Now()
+	goesOn := func() bool { return taken.Load() < turns && !t.Failed() }
 	for i := range goroutines {
 		wg.Go(func() {
-			for acquire := kind.open(z.Client, i); time.Now().Before(end); turns.Add(1) {
+			for acquire := kind.open(z.Client, i); goesOn(); taken.Add(1) {
 				h, err := acquire(z.Context(), holdfast.WithWait(20*time.Second))
 				if err != nil {
 					t.Errorf("got %v, want the lock", err)
 					return
+				}
+				if now := int64(time.Since(start)); time.Duration(now-previous.Swap(now)) > longGap {
+					delayed.Add(1)
 				}
 				time.Sleep(20 * time.Millisecond)
 				z.WantError("Unlock", h.Unlock(z.Context()), nil)
 			}
 		})
 	}
-	changeHands(z, jobs, seconds)
+	for goesOn() {
+		changeHands(z, jobs, 1)
+	}
 	wg.Wait()
-	return turns.Load()
+	if got := delayed.Load(); got > maxDelayed {
+		t.Errorf("got %d of %d turns after a gap of over %v, want at most %d", got, taken.Load(), longGap, maxDelayed)
+	}
 }
-
-const fewJobs, manyJobs = 4, 200 // too few for a backlog, and enough to keep its window full
 
 func TestALockThatOneClientUsesPassesAFullWindow(t *testing.T) {
 	t.Parallel()
 	for _, kind := range privateKinds {
 		for _, goroutines := range []int{2, 3} { // the local queue of two is often empty
 			redistest.RunVirtual(t, fmt.Sprint(kind.name, "/", goroutines), func(t *testing.T) {
-				control := takeTurns(t, kind, goroutines, fewJobs, 0)
-				got := takeTurns(t, kind, goroutines, manyJobs, 0)
-				want := control * 9 / 10
-				if strings.HasPrefix(kind.name, "multi") || kind.name == "quorum" {
-					want = control / 2 // their first turns wait in the window
-				}
-				if got < want {
-					t.Errorf("got %d turns, want at least %d of the %d without a backlog", got, want, control)
-				}
+				wantFewTurnsInTheWindow(t, kind, goroutines, 0)
 			})
 		}
 	}
 }
 
-// Only its first turns wait in the window, which leaves about two thirds of the control's turns.
 func TestALockThatOthersHaveLeftPassesAFullWindow(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		const heldFor = 300 * time.Millisecond
-		control := takeTurns(t, contendedKinds[0], 3, fewJobs, heldFor)
-		got := takeTurns(t, contendedKinds[0], 3, manyJobs, heldFor)
-		if 2*got < control {
-			t.Errorf("got %d turns, want at least half of the %d without a backlog", got, control)
-		}
+		wantFewTurnsInTheWindow(t, contendedKinds[0], 3, 300*time.Millisecond)
 	})
 }
 
