@@ -46,6 +46,9 @@
 //
 // Never skip inside a plain synctest.Test, which then reports a pass. Use [Bubble].
 //
+// The scheduler still orders the events of one instant, such as the replies to a pipeline,
+// so counts and durations can differ between runs. scripts/shuffle.sh exposes that.
+//
 // The virtual clock advances only when all goroutines are durably blocked. A test
 // hangs if it spins without sleeping, or waits for a mutex whose holder waits for a
 // reply.
