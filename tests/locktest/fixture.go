@@ -31,10 +31,15 @@ type fixture struct {
 
 	ledger  *Ledger         // records the holds of all its locks
 	created map[string]bool // the names for which a lock was created
+
+	inFlight *inFlight
 }
 
 func newFixture(t *testing.T, kind Kind, backend Backend, dials []func() redis.UniversalClient) *fixture {
-	return &fixture{T: t, kind: kind, backend: backend, dials: dials, ledger: NewLedger(t), created: map[string]bool{}}
+	return &fixture{
+		T: t, kind: kind, backend: backend, dials: dials, ledger: NewLedger(t), created: map[string]bool{},
+		inFlight: &inFlight{done: map[chan struct{}]bool{}},
+	}
 }
 
 // minLease is the lease in scenarios about expiry, unless the kind needs a longer one. It
@@ -108,6 +113,7 @@ func (f *fixture) clients(opts ...holdfast.Option) (clients []*holdfast.Client) 
 			f.Cleanup(func() { _ = dialed.Close() })
 			rdb = f.backend.Connect(dialed)
 		}
+		f.inFlight.watch(rdb)
 		c, err := holdfast.New(rdb, opts...)
 		if err != nil {
 			f.Fatal(err)
@@ -208,6 +214,7 @@ func (f *fixture) mustLockWith(ctx context.Context, l holdfast.Lock, opts ...hol
 	if err != nil {
 		f.Fatalf("Lock: %v", err)
 	}
+	f.awaitReplies()
 	return h
 }
 

@@ -208,6 +208,7 @@ var holding = []scenario{
 		f.wantFree(other)
 		for _, fnErr := range []error{nil, boom} {
 			err := l.Do(f.ctx(), func(ctx context.Context) error {
+				f.awaitReplies()
 				if _, err := same.ForceUnlock(f.ctx()); err != nil {
 					return err
 				}
