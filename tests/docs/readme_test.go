@@ -21,6 +21,8 @@ func TestTheReadmeProgramRuns(t *testing.T) {
 	}
 	server := redistest.Start(t)
 	out, err := goTool(t, strings.Replace(program, address, server.Addr(), 1), "run")
+	// On a slow machine, a duplicate of a command may outlast the program, and go-redis logs that.
+	out = regexp.MustCompile(`(?m)^redis: .* state changed by hook to CLOSED, closing it\n`).ReplaceAllString(out, "")
 	if want := "processing order 42\n"; err != nil || out != want {
 		t.Errorf("got %q, %v, want %q", out, err, want)
 	}
