@@ -209,7 +209,7 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 	sampled := 0
 	for _, h := range holds {
 		switch {
-		case !all && h.needsNoVerification():
+		case !all && h.renewsWithin(backend.MaxVerifyDelay):
 		case all || !h.verified.Load():
 			selected = append(selected, h)
 		case sampled < verifySampleSize:

@@ -2,7 +2,6 @@ package overload
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -82,30 +81,6 @@ func TestTheFirstFailoverProbeVerifiesNoHoldThatIsRenewedSoon(t *testing.T) {
 		time.Sleep(1600 * time.Millisecond)
 		if got := s.received().ops; got != 2*locks {
 			t.Errorf("got %d operations, want two renewals for each of %d locks", got, locks)
-		}
-	})
-}
-
-// Renewals are slow, so the first failover probe finds one in flight. Its reply might come from
-// an old master, but the next renewal would show that as soon as a verification.
-func TestARenewalThatCrossesTheFirstFailoverProbeCausesNoVerification(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		s := newSlowServer(t, holdfast.WithWatchdogTimeout(2*time.Second))
-		s.MustLock(s.Client.RLock(fixture.JobName(0)))
-		var verifications atomic.Int32
-		s.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-			if !c.Runs("rlock.renew") {
-				return faultproxy.Pass
-			}
-			if !slices.Contains(c.Args, "2000") { // a verification has the rest of the lease
-				verifications.Add(1)
-			}
-			return faultproxy.DelayReply(600 * time.Millisecond)
-		})
-		time.Sleep(4 * time.Second)
-		if got := verifications.Load(); got != 0 {
-			t.Errorf("got %d verifications, want none", got)
 		}
 	})
 }

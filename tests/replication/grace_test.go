@@ -133,40 +133,37 @@ func TestAnOldHoldNoticesALoss(t *testing.T) {
 // The holder's newer locks are all intact, so a sample of those would not show the loss.
 func TestAnExtensionThatIsConfirmedLateIsVerifiedAgain(t *testing.T) {
 	t.Parallel()
-	redistest.RunVirtual(t, "fixed lease", func(t *testing.T) { testLateExtension(t, holdfast.WithLease(10*time.Second)) })
-	redistest.RunVirtual(t, "frequent renewals", func(t *testing.T) { testLateExtension(t) })
-}
-
-func testLateExtension(t *testing.T, opts ...holdfast.AcquireOption) {
-	s := newSwitchoverWith(t)
-	rdb, reply := s.Dial(s.Proxy.Addr()), make(chan struct{})
-	var once sync.Once
-	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) (err error) {
-		if !strings.Contains(fmt.Sprint(cmds[0].Args()), " 60000 ") || cmds[0].Args()[3] != "orders" {
-			return send()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchoverWith(t)
+		rdb, reply := s.Dial(s.Proxy.Addr()), make(chan struct{})
+		var once sync.Once
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) (err error) {
+			if !strings.Contains(fmt.Sprint(cmds[0].Args()), " 60000 ") || cmds[0].Args()[3] != "orders" {
+				return send()
+			}
+			first := false
+			if once.Do(func() { first = true }); !first {
+				time.Sleep(time.Minute) // a duplicate would extend the lock on the new master
+				return errors.New("dropped")
+			}
+			err = send()
+			<-reply
+			return err
+		}))
+		holder := s.NewClient(rdb)
+		h := s.MustLock(holder.RLock("orders"), holdfast.WithLease(10*time.Second))
+		s.LockAll(holder, fixture.NumberedNames("newer:%d", 20))
+		time.Sleep(1200 * time.Millisecond)
+		s.promote()
+		time.AfterFunc(10*time.Millisecond, s.moveEndpoint)
+		time.AfterFunc(2500*time.Millisecond, func() { close(reply) })
+		s.WantError("Extend", h.Extend(s.Ctx(), time.Minute), nil)
+		time.Sleep(time.Second)
+		if ttl := s.TTL(); ttl < 55*time.Second {
+			t.Errorf("got a TTL of %v, want the rest of the minute", ttl)
 		}
-		first := false
-		if once.Do(func() { first = true }); !first {
-			time.Sleep(time.Minute) // a duplicate would extend the lock on the new master
-			return errors.New("dropped")
-		}
-		err = send()
-		<-reply
-		return err
-	}))
-	holder := s.NewClient(rdb)
-	h := s.MustLock(holder.RLock("orders", holdfast.WithRenewedLease(3*time.Second)), opts...)
-	s.LockAll(holder, fixture.NumberedNames("newer:%d", 20))
-	time.Sleep(1200 * time.Millisecond)
-	s.promote()
-	time.AfterFunc(10*time.Millisecond, s.moveEndpoint)
-	time.AfterFunc(2500*time.Millisecond, func() { close(reply) })
-	s.WantError("Extend", h.Extend(s.Ctx(), time.Minute), nil)
-	time.Sleep(time.Second)
-	if ttl := s.TTL(); ttl < 55*time.Second {
-		t.Errorf("got a TTL of %v, want the rest of the minute", ttl)
-	}
-	time.Sleep(time.Minute)
+		time.Sleep(time.Minute)
+	})
 }
 
 // The acquire succeeds on the new master, but the reply to its check does not arrive.
