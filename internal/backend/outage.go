@@ -30,6 +30,18 @@ type outage struct {
 	lock, key string    // only a success on the server of key counts; others may never have failed
 	after     time.Time // the request must have been sent no earlier
 	leases    bool      // it must be an acquire or a renewal, because the server refused only those
+	pause     time.Time // the Since of the recovery delay or grace period, if that was the failure
+}
+
+// isEndedBy reports whether a successful request to the outage's server shows that locks work.
+func (o *outage) isEndedBy(f *script.Confirmer, sent time.Time, leases bool) bool {
+	after := o.after
+	// Each estimate of a pause's end is late by the delay of a reply, and waiters follow the
+	// latest one.
+	if latest := f.LatestRecovery(o.key); latest != nil && latest.Since.Equal(o.pause) {
+		after = earlier(after, latest.Until)
+	}
+	return !sent.Before(after) && (leases || !o.leases) && !f.MayBePaused(o.key, after)
 }
 
 // LogWaitFailure logs that a request for lock, which was sent to the server of key at the
@@ -51,7 +63,7 @@ func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
 
 	o := &outage{lock: lock, key: key, after: sent, leases: script.RefusesWrites(err)}
 	if recovery := (*script.RecoveryError)(nil); errors.As(err, &recovery) {
-		o.after = recovery.Until // renewals succeed during a recovery delay or a grace period
+		o.pause, o.after = recovery.Since, recovery.Until // renewals succeed during a recovery delay or a grace period
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,8 +109,7 @@ func (b *Backend) RecordSuccess(key string, sent time.Time, leases bool) {
 		l.servers[server] = health
 	}
 	o := l.current
-	recovered := o != nil && !sent.Before(o.after) && (leases || !o.leases) && b.Topology.ServerOf(o.key) == server &&
-		!b.Confirmer.MayBePaused(key, o.after)
+	recovered := o != nil && b.Topology.ServerOf(o.key) == server && o.isEndedBy(b.Confirmer, sent, leases)
 	if recovered {
 		l.current, l.skipped = nil, 0
 	}

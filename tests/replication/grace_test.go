@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -235,6 +236,30 @@ func TestAGracePeriodIsExplainedAndStopsOnlyNewLocks(t *testing.T) {
 		}
 		if want := string(tracing.AttrGraceEnd) + "=" + end.UTC().Format("2006-01-02T15:04:05"); !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("got the attributes %v, want %s", got, want)
+		}
+	})
+}
+
+// Each refusal gives the client an estimate of the end, which is late by the delay of that reply.
+// The waiter follows the latest one, so it acquires before the estimate that was logged.
+func TestTheLogEndsAGracePeriodWhoseFirstEstimateWasLate(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchoverWith(t)
+		var log fixture.Log
+		lock := s.NewClient(s.Dial(s.Proxy.Addr()), holdfast.WithLogger(log.Logger())).RLock("orders")
+		s.MustUnlock(s.MustLock(lock))
+		losses["promotion"](s)()
+		start := time.Now()
+		s.Proxy.Decide(func(faultproxy.Command) faultproxy.Decision {
+			if time.Since(start) < 500*time.Millisecond {
+				return faultproxy.DelayReply(10 * time.Millisecond)
+			}
+			return faultproxy.Pass
+		})
+		s.MustLock(lock)
+		if got := len(log.Lines(t, "holdfast: Redis is available again")); got != 1 {
+			t.Errorf("got the log\n%swant the recovery once", log.Text(t))
 		}
 	})
 }
