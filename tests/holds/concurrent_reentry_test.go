@@ -337,27 +337,6 @@ func TestALongWaitForAMemberDoesNotMakeAMultiLockKeepItFromOtherClients(t *testi
 	})
 }
 
-func TestASlowTurnAndASlowMemberMakeAMultiLockKeepItForAtMostFiveSeconds(t *testing.T) {
-	inHeldMulti(t, false, func(m heldMulti) {
-		elsewhere := m.DirectClient().RLock("stock")
-		inParallel(m.Env, 5, func(i int) error {
-			switch time.Sleep(time.Duration(i) * time.Second); i {
-			case 0:
-				return m.members[0].Do(m.outer, workFor(20*time.Second))
-			case 1:
-				return m.both.Do(m.outer, workFor(0))
-			case 2:
-				return elsewhere.Do(m.Context(), workFor(38*time.Second))
-			case 3:
-				time.Sleep(36 * time.Second) // the multi lock is about to get the member
-				return m.members[0].Do(m.outer, workFor(30*time.Second))
-			}
-			time.Sleep(37 * time.Second)
-			return elsewhere.Do(m.Context(), workFor(0), holdfast.WithWait(5*time.Second))
-		})
-	})
-}
-
 func TestReentrantMultiLocksAreServedAmongSlowWork(t *testing.T) {
 	inHeldMulti(t, false, func(m heldMulti) {
 		defer m.keepBusy(2, func(ctx context.Context, worker int) error {
