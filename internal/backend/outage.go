@@ -33,17 +33,6 @@ type outage struct {
 	pause     time.Time // the Since of the recovery delay or grace period, if that was the failure
 }
 
-// isEndedBy reports whether a successful request to the outage's server shows that locks work.
-func (o *outage) isEndedBy(f *script.Confirmer, sent time.Time, leases bool) bool {
-	after := o.after
-	// Each estimate of a pause's end is late by the delay of a reply, and waiters follow the
-	// latest one.
-	if latest := f.LatestRecovery(o.key); latest != nil && latest.Since.Equal(o.pause) {
-		after = earlier(after, latest.Until)
-	}
-	return !sent.Before(after) && (leases || !o.leases) && !f.MayBePaused(o.key, after)
-}
-
 // LogWaitFailure logs that a request for lock, which was sent to the server of key at the
 // given time, has failed with err. It is rate-limited.
 //
@@ -51,6 +40,10 @@ func (o *outage) isEndedBy(f *script.Confirmer, sent time.Time, leases bool) boo
 // therefore not logged if a later request to that server has succeeded.
 func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
 	l := &b.outages
+	var recovery *script.RecoveryError
+	if errors.As(err, &recovery) {
+		l.updatePause(recovery)
+	}
 	skipped, due := l.admit(b.Topology.ServerOf(key), sent, IsNoReply(err))
 	if !due {
 		return
@@ -62,12 +55,23 @@ func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
 	b.Warn("Redis is unavailable; waiting calls keep retrying", args...)
 
 	o := &outage{lock: lock, key: key, after: sent, leases: script.RefusesWrites(err)}
-	if recovery := (*script.RecoveryError)(nil); errors.As(err, &recovery) {
+	if recovery != nil {
 		o.pause, o.after = recovery.Since, recovery.Until // renewals succeed during a recovery delay or a grace period
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.current = o // only now, so that the recovery cannot be logged first
+}
+
+// updatePause records a later refusal during the pause that was logged. Each estimate of its end
+// is late by the delay of a reply, so a waiter may succeed before the first one. Only refusals
+// count, because a late reply of an old master makes the Confirmer believe that the pause is over.
+func (l *outageLog) updatePause(recovery *script.RecoveryError) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if o := l.current; o != nil && o.pause.Equal(recovery.Since) {
+		o.after = recovery.Until
+	}
 }
 
 // admit reports whether a failure is to be logged, and how many were skipped before it.
@@ -109,7 +113,8 @@ func (b *Backend) RecordSuccess(key string, sent time.Time, leases bool) {
 		l.servers[server] = health
 	}
 	o := l.current
-	recovered := o != nil && b.Topology.ServerOf(o.key) == server && o.isEndedBy(b.Confirmer, sent, leases)
+	recovered := o != nil && !sent.Before(o.after) && (leases || !o.leases) && b.Topology.ServerOf(o.key) == server &&
+		!b.Confirmer.MayBePaused(key, o.after)
 	if recovered {
 		l.current, l.skipped = nil, 0
 	}

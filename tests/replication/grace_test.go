@@ -264,6 +264,34 @@ func TestTheLogEndsAGracePeriodWhoseFirstEstimateWasLate(t *testing.T) {
 	})
 }
 
+// The old master's late reply shows no recovery delay, and the next renewal succeeds.
+func TestALateReplyOfTheOldMasterDoesNotEndARecoveryDelayInTheLog(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchoverWith(t)
+		var log fixture.Log
+		rdb := s.Dial(s.Proxy.Addr())
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if strings.Contains(fmt.Sprint(cmds), "delayed") {
+				defer time.Sleep(20 * time.Millisecond)
+			}
+			return send()
+		}))
+		client := s.NewClient(rdb, holdfast.WithLogger(log.Logger()),
+			holdfast.WithRecoveryDelay(5*time.Second), holdfast.WithWatchdogTimeout(3*time.Second))
+		s.MustLock(client.RLock("kept"))
+		time.Sleep(time.Minute) // a new server begins with a recovery delay too
+		before := len(log.Lines(t, "holdfast: Redis is available again"))
+		s.StartAcquire(client.RLock("delayed").Lock)
+		time.Sleep(time.Millisecond)
+		losses["promotion"](s)()
+		s.StartAcquire(client.RLock("orders").Lock)
+		if time.Sleep(4 * time.Second); len(log.Lines(t, "holdfast: Redis is available again")) != before {
+			t.Errorf("got the log\n%swant no second recovery yet", log.Text(t))
+		}
+	})
+}
+
 // A release is the first command that succeeds after an outage. The server has not yet been
 // checked, and turns out to be in a grace period.
 func TestAReleaseDoesNotEndAnOutageInTheLog(t *testing.T) {
