@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"regexp"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -18,6 +20,14 @@ import (
 // Virtual reports whether the caller runs in a synctest bubble, whose clock starts
 // in the year 2000.
 func Virtual() bool { return time.Now().Year() < 2020 }
+
+var bubbleInStack = regexp.MustCompile(`synctest bubble \d+`)
+
+// currentBubble identifies the caller's bubble. Only a stack trace's header shows that.
+func currentBubble() string {
+	header := make([]byte, 128)
+	return string(bubbleInStack.Find(header[:runtime.Stack(header, false)]))
+}
 
 // Conn is the part of [net.TCPConn] that all connections of this package implement.
 type Conn interface {
@@ -34,7 +44,7 @@ func Listen(addr string) (net.Listener, error) {
 	if !Virtual() {
 		return net.Listen("tcp", addr)
 	}
-	l := &listener{addr: tcpAddr(addr), conns: make(chan net.Conn), closed: make(chan struct{})}
+	l := &listener{addr: tcpAddr(addr), bubble: currentBubble(), conns: make(chan net.Conn), closed: make(chan struct{})}
 	if _, taken := listeners.LoadOrStore(addr, l); taken {
 		return nil, opError("listen", l.addr, syscall.EADDRINUSE)
 	}
@@ -49,7 +59,9 @@ func Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, opError("dial", tcpAddr(addr), err)
 	}
-	if found, ok := listeners.Load(addr); ok {
+	// go-redis may still dial after a test has closed its server and another test has got
+	// that port. Using a channel of the other bubble would crash the process.
+	if found, ok := listeners.Load(addr); ok && found.(*listener).bubble == currentBubble() {
 		l := found.(*listener)
 		client, server := newPipe(l.addr)
 		select {
@@ -63,6 +75,7 @@ func Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 
 type listener struct {
 	addr   net.Addr
+	bubble string
 	conns  chan net.Conn
 	closed chan struct{}
 }
