@@ -13,7 +13,7 @@ func TestACorruptedReplyIsStillOneValidFrame(t *testing.T) {
 	t.Parallel()
 	const frames = 2000
 	original := []byte("*3\r\n:7\r\n%2\r\n+a\r\n:7\r\n+b\r\n*0\r\n$4\r\na\r\nb\r\n")
-	var p Proxy
+	p := Proxy{mu: make(mutex, 1)}
 	p.Corrupt(0.5)
 	changed := 0
 	for range frames {

@@ -19,7 +19,7 @@ type Proxy struct {
 	port  *loopback.Port
 	tasks sync.WaitGroup // accept loops and both loops of each connection
 
-	mu                   sync.Mutex
+	mu                   mutex
 	upstream             string
 	listener             net.Listener // nil while connections are refused
 	closed               bool
@@ -34,6 +34,13 @@ type Proxy struct {
 	blackHolePubSub      bool
 	blackHoleReplication bool
 }
+
+// A mutex lets virtual time advance while a goroutine waits for it, which a sync.Mutex does not.
+// Its holder may be in a test's Decide function that waits for Redis.
+type mutex chan struct{}
+
+func (m mutex) Lock()   { m <- struct{}{} }
+func (m mutex) Unlock() { <-m }
 
 // closeTimeout catches a hang. Close takes at most the 5 s of a dial that times out.
 const closeTimeout = 30 * time.Second
@@ -80,7 +87,7 @@ func Listen(upstream string, seed uint64) (*Proxy, error) {
 		return nil, err
 	}
 	p := &Proxy{
-		upstream: upstream, port: port, rules: rules{seed: seed},
+		upstream: upstream, port: port, mu: make(mutex, 1), rules: rules{seed: seed},
 		conns: map[int]*conn{}, seen: map[string]int{}, recent: recent{seed: maphash.MakeSeed()},
 	}
 	if err := p.Refuse(false); err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"reflect"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -410,4 +411,31 @@ func TestRedirectMovesClientsToAnotherServer(t *testing.T) {
 	if got := [2]int{readCounter(t, from), readCounter(t, to)}; got != [2]int{1, 1} {
 		t.Errorf("commands on the old and new server: got %v, want one each", got)
 	}
+}
+
+// Virtual time would stop if the second command waited for a sync.Mutex.
+func TestADecisionMayWaitInVirtualTime(t *testing.T) {
+	redistest.Virtual(t, func(t *testing.T) {
+		p := New(t, redistest.Start(t).Addr(), 1)
+		p.Decide(func(c Command) Decision {
+			if c.Name == "ECHO" {
+				time.Sleep(time.Second)
+			}
+			return Pass
+		})
+		var callers sync.WaitGroup
+		start := time.Now()
+		for range 2 {
+			callers.Go(func() {
+				rdb := redistest.NewClient(&redis.Options{Addr: p.Addr()})
+				defer rdb.Close()
+				if err := rdb.Echo(t.Context(), "").Err(); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if callers.Wait(); time.Since(start) < 2*time.Second {
+			t.Errorf("got both replies after %v, want one decision after the other", time.Since(start))
+		}
+	})
 }
