@@ -290,6 +290,9 @@ func TestNoScriptReadsAllOfAHugeHash(t *testing.T) {
 		_, err := open(c).ForceUnlock(z.Ctx())
 		z.WantAdvice(name, err, "other data")
 	}
+	// A multi lock that needs several calls to force-unlock its members does this first.
+	_, err := holdfast.OwnerOf(z.Ctx(), c.RLock(key))
+	z.WantAdvice("OwnerOf", err, "other data")
 	if stats := rdb.Info(z.Ctx(), "commandstats").Val(); strings.Contains(stats, "hkeys") || strings.Contains(stats, "hgetall") {
 		t.Errorf("got %s, want neither HKEYS nor HGETALL", stats)
 	}
