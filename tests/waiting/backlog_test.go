@@ -150,7 +150,7 @@ func uneven(slow *atomic.Bool, delay time.Duration) func() time.Duration {
 
 // useSlowClient replaces z.Client. While slow is set, its requests take one to two times the
 // given delay. attempts counts its acquires of plain locks.
-func useSlowClient(z *fixture.Env, delay time.Duration) (slow *atomic.Bool, attempts *atomic.Int64) {
+func useSlowClient(z *fixture.Env, delay time.Duration, opts ...holdfast.Option) (slow *atomic.Bool, attempts *atomic.Int64) {
 	slow, attempts = new(atomic.Bool), new(atomic.Int64)
 	rdb := z.Server.Client(z.T, func(o *redis.Options) { o.Dialer = redistest.SlowPath(uneven(slow, delay)) })
 	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
@@ -159,7 +159,7 @@ func useSlowClient(z *fixture.Env, delay time.Duration) (slow *atomic.Bool, atte
 		}
 		return send()
 	}))
-	z.Client = z.NewClient(rdb)
+	z.Client = z.NewClient(rdb, opts...)
 	z.Lock = z.Client.RLock("orders")
 	return slow, attempts
 }
@@ -343,10 +343,17 @@ func TestAFullWindowDelaysAnAttemptByAtMostFiveSeconds(t *testing.T) {
 	})
 }
 
+// fillWindow gives z.Client a backlog whose window stays full for seconds. A last attempt has
+// time for two usual round trips. The grace period is off, because its check takes a second one
+// if the pool happens to dial, and both may be slower than usual.
+func fillWindow(z *fixture.Env) {
+	slow, _ := useSlowClient(z, 40*time.Millisecond, fixture.WithoutGrace)
+	startBacklog(z, 300, slow)
+}
+
 func TestFirstAndLastAttemptsPassAFullWindow(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		slow, _ := useSlowClient(z, 40*time.Millisecond)
-		startBacklog(z, 300, slow)
+		fillWindow(z)
 		held := z.MustLock(z.Other)
 		start := time.Now()
 		z.AcquiresWithin(200*time.Millisecond, start, z.StartAcquire(z.Client.RLock("free").Lock))
@@ -386,8 +393,7 @@ func TestAShortWaitBehindAnUnlimitedOneAcquiresAfterABacklog(t *testing.T) {
 
 func TestACallBehindARefusedMultiLockIsNotDelayedByAFullWindow(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		slow, _ := useSlowClient(z, 40*time.Millisecond)
-		startBacklog(z, 300, slow)
+		fillWindow(z)
 		held := z.MustLock(z.Other)
 		multi := z.Client.MultiLock(z.Lock, z.Client.RLock("stock"))
 		z.StartAcquire(func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
@@ -402,8 +408,7 @@ func TestACallBehindARefusedMultiLockIsNotDelayedByAFullWindow(t *testing.T) {
 // A head that gave way instead would send its successor to the back of the window's queue.
 func TestALateHeadWithFollowersPassesAFullWindow(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		slow, _ := useSlowClient(z, 40*time.Millisecond)
-		startBacklog(z, 300, slow)
+		fillWindow(z)
 		held := z.MustLock(z.Other)
 		head := z.StartAcquire(z.Lock.Lock, holdfast.WithWait(800*time.Millisecond))
 		time.Sleep(400 * time.Millisecond)
