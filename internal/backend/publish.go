@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,18 +53,21 @@ type PublishMode struct {
 	// mu, and no method waits for a probe.
 	Resolved atomic.Bool
 
-	mu         sync.Mutex
-	detection                // provisional until Resolved is set
-	probeDone  chan struct{} // closed when a running probe ends; nil if none runs
-	probeStart time.Time     // of the latest probe
-	probeErr   error         // the error of the latest probe
-	nextProbe  time.Time     // callers that can do without a probe start none earlier
+	mu           sync.Mutex
+	detection                  // provisional until Resolved is set
+	probeDone    chan struct{} // closed when a running probe ends; nil if none runs
+	probeStart   time.Time     // of the latest probe
+	probeChannel string        // of the latest probe
+	probeTimeout time.Duration // from probeStart until a cluster client starts another
+	probeErr     error         // the error of the latest probe
+	nextProbe    time.Time     // callers that can do without a probe start none earlier
 }
 
 // A detection is the result of a probe.
 type detection struct {
 	command       string // empty if unknown
 	subscribeBoth bool   // other clients may publish with either command
+	channel       string // on which ACL permissions are tested; its server has replied
 }
 
 func newPublishMode(rdb redis.UniversalClient, t *script.Topology) *PublishMode {
@@ -143,26 +147,56 @@ func (p *PublishMode) ReleaseCommand() string {
 	return command
 }
 
-// probeInterval is the time between probes that fail or get no reply.
-const probeInterval = time.Second
+const (
+	// probeInterval is the time between probes that fail or get no reply.
+	probeInterval = time.Second
+	// firstProbeTimeout is how long a cluster client waits for its first probe alone. The time
+	// doubles with each probe, up to probeInterval.
+	firstProbeTimeout = 50 * time.Millisecond
+)
 
 // startProbe starts a probe unless one is running. The probe has its own goroutine, so
 // that an unresponsive server cannot block a caller whose context is done. p.mu must be
 // held.
 //
 // A cluster client may have sent the running probe to a frozen node, and no acquire can begin
-// without a command. It therefore starts another after probeInterval.
-func (p *PublishMode) startProbe() {
-	switch {
+// without a command. It therefore starts another when the returned channel is ready. go-redis
+// sends commands without a key to one master after another, and the others follow the channel.
+func (p *PublishMode) startProbe() (overdue <-chan time.Time) {
+	severalNodes := p.command == "" && p.topology.HasNodes()
+	switch left := p.probeTimeout - time.Since(p.probeStart); {
 	case p.probeDone == nil:
 		p.probeDone = make(chan struct{})
-	case p.command == "" && time.Since(p.probeStart) >= probeInterval && script.ClusterOf(p.rdb) != nil:
+	case !severalNodes:
+		return nil
+	case left > 0:
+		return time.After(left)
+	case p.probeTimeout == probeInterval:
 		p.topology.ReloadSlots()
-	default:
-		return
 	}
-	p.probeStart = time.Now()
-	go p.probe() // bounded by the Redis client's timeouts
+	if severalNodes && p.probeChannel != "" {
+		p.probeChannel = distantChannel(p.testChannel(), keys.Slot(p.probeChannel))
+	} else {
+		p.probeChannel = p.testChannel()
+	}
+	p.probeStart, p.probeTimeout = time.Now(), min(max(2*p.probeTimeout, firstProbeTimeout), probeInterval)
+	go p.probe(p.probeChannel) // bounded by the Redis client's timeouts
+	if !severalNodes {
+		return nil
+	}
+	return time.After(p.probeTimeout)
+}
+
+// distantChannel returns a variant of channel whose slot is far from the given one, and thus
+// probably on another master. An ACL that permits a prefix of channel permits it too.
+func distantChannel(channel string, slot int) string {
+	for i := range 100 {
+		variant := strings.Replace(channel, "}", strconv.Itoa(i)+"}", 1)
+		if eighths := (keys.Slot(variant) - slot + keys.Slots) % keys.Slots * 8 / keys.Slots; eighths == 3 {
+			return variant
+		}
+	}
+	return channel
 }
 
 // awaitProbe returns the final command, starting a probe if necessary. It returns the
@@ -176,11 +210,12 @@ func (p *PublishMode) awaitProbe(ctx context.Context, stop <-chan struct{}, time
 			defer p.mu.Unlock()
 			return p.command, p.probeErr
 		}
-		p.startProbe()
+		overdue := p.startProbe()
 		done := p.probeDone
 		p.mu.Unlock()
 		select {
 		case <-done:
+		case <-overdue:
 		case <-ctx.Done():
 			return "", ErrNoReply
 		case <-stop:
@@ -191,8 +226,10 @@ func (p *PublishMode) awaitProbe(ctx context.Context, stop <-chan struct{}, time
 	}
 }
 
-func (p *PublishMode) probe() {
-	found, err := p.detect(unsampledContext)
+func (p *PublishMode) probe(channel string) {
+	found, err := p.detect(unsampledContext, channel)
+	// The slot map may have a dead master, or be from before the cluster had any slots.
+	script.ReloadSlotsAfter(unsampledContext, p.rdb, err)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.Resolved.Load() { // by a concurrent probe
@@ -211,16 +248,16 @@ func (p *PublishMode) probe() {
 
 // detect queries the server. It turns a panic in a hook of the Redis client into an
 // error, because the application cannot recover a panic on this goroutine.
-func (p *PublishMode) detect(ctx context.Context) (found detection, err error) {
+func (p *PublishMode) detect(ctx context.Context, channel string) (found detection, err error) {
 	defer script.Recover(&err)
-	found.command = publishClassic
+	found.command, found.channel = publishClassic, channel
 	if p.topology.IsClusterClient() {
 		found.command, err = p.clusterCommand(ctx)
 	} else if err = p.topology.DetectMode(); p.topology.Mode() == script.ModeCluster {
 		found.command = publishBoth
 	}
 	if err == nil && found.command == publishBoth {
-		found.command, found.subscribeBoth, err = p.permittedCommand(ctx)
+		found.command, found.subscribeBoth, err = p.permittedCommand(ctx, channel)
 	}
 	return found, err
 }
@@ -228,7 +265,7 @@ func (p *PublishMode) detect(ctx context.Context) (found detection, err error) {
 // clusterCommand returns the command that other clients, including Redisson, choose on
 // this cluster.
 func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
-	err := p.rdb.PubSubShardNumSub(ctx).Err()
+	err := script.Send(ctx, p.rdb, redis.NewMapStringIntCmd(ctx, "pubsub", "shardnumsub"))
 	switch {
 	case err == nil:
 		return publishSharded, nil
@@ -237,7 +274,6 @@ func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
 	case isUnknownCommand(err):
 		return publishClassic, nil // a server before 7.0
 	}
-	p.topology.ReloadSlots() // the slot map may be from before the cluster had any slots
 	return "", err
 }
 
@@ -245,8 +281,13 @@ func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
 // both, which at worst wakes a waiter needlessly. Leaving this to the scripts would add
 // an ACL LOG entry for every refused command. subscribeBoth reports whether the servers
 // support both commands.
-func (p *PublishMode) permittedCommand(ctx context.Context) (command string, subscribeBoth bool, err error) {
-	err = p.rdb.SPublish(ctx, p.testChannel(), "0").Err()
+func (p *PublishMode) permittedCommand(ctx context.Context, channel string) (command string, subscribeBoth bool, err error) {
+	publish := func(name string) error {
+		cmd := redis.NewIntCmd(ctx, name, channel, "0")
+		cmd.SetFirstKeyPos(1) // so that both go to the same node
+		return script.Send(ctx, p.rdb, cmd)
+	}
+	err = publish("spublish")
 	if isUnknownCommand(err) {
 		return publishClassic, false, nil
 	}
@@ -254,7 +295,7 @@ func (p *PublishMode) permittedCommand(ctx context.Context) (command string, sub
 	if err != nil {
 		return "", false, err
 	}
-	mayClassic, err := isPermitted(p.rdb.Publish(ctx, p.testChannel(), "0").Err())
+	mayClassic, err := isPermitted(publish("publish"))
 	switch {
 	case err != nil:
 		return "", false, err
@@ -280,7 +321,7 @@ func isPermitted(replyErr error) (bool, error) {
 	return true, replyErr
 }
 
-// testChannel returns the channel on which ACL permissions are tested.
+// testChannel returns the channel of the first probe.
 func (p *PublishMode) testChannel() string {
 	if channel := p.sampleChannel.Load(); channel != nil {
 		return *channel
@@ -309,7 +350,7 @@ func (p *PublishMode) permittedWays(ctx context.Context) (ways pubsub.Ways, err 
 	for way, open := range map[pubsub.Ways]func(context.Context, ...string) *redis.PubSub{
 		pubsub.Classic: p.rdb.Subscribe, pubsub.Sharded: p.rdb.SSubscribe,
 	} {
-		sub := open(ctx, p.testChannel())
+		sub := open(ctx, p.channel)
 		_, replyErr := script.ReceiveFrame(func() (any, error) { return sub.ReceiveTimeout(ctx, ReplyTimeout) })
 		_ = sub.Close()
 		allowed, err := isPermitted(replyErr)

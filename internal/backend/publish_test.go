@@ -30,6 +30,7 @@ func TestAMalformedFrameFailsTheSubscriptionProbeAndClosesItsConnection(t *testi
 				return textCountConn{conn}, err
 			}
 		})
+		b.PublishMode.channel = b.PublishMode.testChannel()
 		_, err := b.PublishMode.permittedWays(t.Context())
 		if open := b.Redis.PoolStats().PubSubStats.Active; err == nil || open != 0 {
 			t.Errorf("got %v and %d open connections, want an error and none", err, open)

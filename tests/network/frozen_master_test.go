@@ -103,6 +103,50 @@ func TestAFirstLockIsAcquiredDespiteAFrozenMaster(t *testing.T) {
 	}
 }
 
+// A service starts while a master is frozen. The first lock that it creates is on that master,
+// but its first call is for one on the other.
+func TestAFrozenMasterDoesNotDelayFirstLocksOnAnother(t *testing.T) {
+	t.Parallel()
+	tags := [2]string{"{b}", "{a}"}
+	for name, pass := range clusterClients {
+		for frozen := range tags {
+			redistest.RunVirtual(t, fmt.Sprintf("%s, shard %d", name, frozen), func(t *testing.T) {
+				c := newStaticCluster(t)
+				shards := c.shards.Load()
+				c.seed = shards[1-frozen][0]
+				var clients []*holdfast.Client
+				for range 8 { // go-redis sends some commands to a random node
+					clients = append(clients, c.NewClient(pass(c.Env, c.dial())))
+				}
+				c.WantError("freezing", shards[frozen][0].Pause(), nil)
+				defer shards[frozen][0].Resume()
+				for _, client := range clients {
+					client.RLock(tags[frozen])
+					start := time.Now()
+					h := c.MustLock(client.RLock(tags[1-frozen]), holdfast.WithWait(0))
+					c.MustUnlock(h)
+					c.WantWithin(400*time.Millisecond, "the first lock", start)
+				}
+			})
+		}
+	}
+}
+
+// A service starts when a master has crashed, and its replica is promoted a little later.
+func TestAFirstLockFindsTheSuccessorOfADeadMaster(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"new", "wrapped"} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			c := newStaticCluster(t)
+			shards := c.shards.Load()
+			shards[0][0].Kill()
+			time.AfterFunc(4*time.Second, func() { c.shards.Store(&[2][]*redistest.Server{shards[0][1:], shards[1]}) })
+			client := c.NewClient(clusterClients[name](c.Env, c.dial()))
+			c.MustUnlock(c.MustLock(client.RLock("{b}"), holdfast.WithWait(9*time.Second)))
+		})
+	}
+}
+
 // The only node that the client knows takes over a second for the first slot map.
 func TestTheFirstSlotMapMayTakeLong(t *testing.T) {
 	t.Parallel()

@@ -26,6 +26,7 @@ type staticCluster struct {
 	queries atomic.Int64                           // how often the slot map was requested
 	failed  atomic.Pointer[redistest.Server]       // if set, CLUSTER SHARDS works and reports it
 
+	seed        *redistest.Server // the node that clients know at first
 	readTimeout time.Duration
 	// noPolicies is for concurrent first commands. go-redis loads its routing policies under a
 	// mutex, and virtual time stands still while others wait for that.
@@ -41,13 +42,14 @@ func newStaticCluster(t *testing.T) *staticCluster {
 	c.shards.Store(&[2][]*redistest.Server{
 		{redistest.Start(t), redistest.Start(t)}, {redistest.Start(t), redistest.Start(t)},
 	})
+	c.seed = c.shards.Load()[1][0]
 	return c
 }
 
 // dial returns a cluster client with go-redis's default timeouts, unless c.readTimeout is set.
 func (c *staticCluster) dial() *redis.ClusterClient {
 	rdb := redistest.NewClusterClient(&redis.ClusterOptions{
-		Addrs: []string{c.shards.Load()[1][0].Addr()}, ReadTimeout: c.readTimeout, DisableRoutingPolicies: c.noPolicies,
+		Addrs: []string{c.seed.Addr()}, ReadTimeout: c.readTimeout, DisableRoutingPolicies: c.noPolicies,
 		PoolSize: staticPoolSize,
 		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := simnet.Dial(ctx, network, addr)
