@@ -27,7 +27,7 @@ func TestFindConnectionDoesNotRaceWithTheFirstHandshake(t *testing.T) {
 			var wg sync.WaitGroup
 			wg.Go(func() { rdb.Ping(t.Context()) })
 			wg.Go(func() {
-				conn := s.findConnection("key", func() bool { return true })
+				conn := s.newPool("").findConnection("key", func() bool { return true })
 				conn.close()
 			})
 			wg.Wait()
@@ -63,7 +63,7 @@ func TestFindConnectionSkipsDeadConnectionsThatReturnDuringTheSearch(t *testing.
 		if err := server.Do(t.Context(), "CLIENT", "KILL", "TYPE", "normal").Err(); err != nil {
 			t.Fatal(err)
 		}
-		conn := s.findConnection("key", func() bool {
+		conn := s.newPool("").findConnection("key", func() bool {
 			for _, conn := range inUse {
 				_ = conn.Close()
 			}
@@ -99,7 +99,7 @@ func TestFindConnectionToleratesAnIdleCountThatHasWrappedAround(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.AfterFunc(time.Second, func() { _ = server.Resume() })
-		conn := s.findConnection("key", func() bool { return true })
+		conn := s.newPool("").findConnection("key", func() bool { return true })
 		defer conn.close()
 		if got := rdb.PoolStats().TotalConns; conn.err != nil || got != 1 {
 			t.Errorf("got %d connections and %v, want 1 and no error", got, conn.err)
@@ -127,7 +127,7 @@ func TestFindConnectionOpensOneConnectionToAStalledServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.AfterFunc(time.Second, func() { _ = server.Resume() })
-		conn := s.findConnection("key", func() bool { return true })
+		conn := s.newPool("").findConnection("key", func() bool { return true })
 		defer conn.close()
 		if got := rdb.PoolStats().TotalConns; conn.err != nil || got != inUse+1 {
 			t.Errorf("got %d connections and %v, want %d and no error", got, conn.err, inUse+1)

@@ -28,7 +28,7 @@ func TestFindConnectionReturnsItsConnectionsWithEachCredentialsProvider(t *testi
 			s := NewSender(rdb, program)
 			defer s.Close()
 			for range 3 {
-				conn := s.findConnection("key", func() bool { return true })
+				conn := s.newPool("").findConnection("key", func() bool { return true })
 				conn.close()
 				time.Sleep(3 * time.Second)
 				if stats := rdb.PoolStats(); conn.err != nil || stats.TotalConns != stats.IdleConns {
