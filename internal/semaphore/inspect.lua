@@ -1,13 +1,11 @@
 -- Returns the number of free permits and the number that holdfast clients hold. Changes
 -- nothing. Sent as "semaphore.look".
--- KEYS   as in acquire.lua
--- Reply  {free, held}; expired permits count as free
+-- KEYS     as in acquire.lua
+-- ARGV[1]  1: count the held permits, which reads every holder; 0: report them as 0
+-- Reply    {free, held}; expired permits count as free
 redis.call('ZREM', KEYS[2], '') -- no-op write: fails on a replica
 local free = tonumber(run('counter.read', KEYS, K, {}, 0) or 0)
-local time, held = redis.call('TIME'), 0
-local now, entries = time[1] * 1000 + math.floor(time[2] / 1000), redis.call('ZRANGE', KEYS[2], 0, -1, 'WITHSCORES')
-for i = 1, #entries, 2 do
-  local n = tonumber(string.match(entries[i], '/(%d+)$'))
-  if tonumber(entries[i + 1]) <= now then free = free + n else held = held + n end
-end
-return {free, held}
+local time = redis.call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+local expired = run('semaphore.sum', KEYS, K, {'-inf', now}, 0)
+return {free + expired, ARGV[1] == '1' and run('semaphore.sum', KEYS, K, {'(' .. now, '+inf'}, 0) or 0}

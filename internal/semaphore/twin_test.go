@@ -7,5 +7,5 @@ import (
 )
 
 func TestTheTwinGuardFindsTheInnerScript(t *testing.T) {
-	scripts.WantPosition(t, twin, "innerArg", guardTwin(inspectOp(inspect, "gpus", "holders")), inspect.Name)
+	scripts.WantPosition(t, twin, "innerArg", guardTwin(inspectOp(inspect, "gpus", "holders", countFree)), inspect.Name)
 }
