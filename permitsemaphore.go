@@ -81,6 +81,9 @@ func (s *PermitSemaphore) Do(
 // exist. n may be negative. Its magnitude must be at most 2147483647. With both
 // WithIdleExpiry and WithInitialPermits, a new semaphore gets the initial permits plus n.
 //
+// AddPermits returns an error and changes nothing if it would raise the size above
+// 2147483647, or lower the free permits below -2147483647.
+//
 // After ErrUnavailable, the change may have been applied, or may still be applied. Check
 // [PermitSemaphore.Permits] before retrying.
 func (s *PermitSemaphore) AddPermits(ctx context.Context, n int) error { return s.pool().Add(ctx, n) }

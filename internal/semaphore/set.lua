@@ -11,30 +11,46 @@
 -- ARGV[6]  permits that a new semaphore gets in addition
 -- Reply    {1, 1}  created or added
 --          {1, 0}  the semaphore already exists
+--          an error if the permits would overflow the 32 bits in which Redisson reads them
 -- Idempotent: a duplicate within a minute returns the result in the receipt.
-if redis.call('PEXPIRE', KEYS[3], 60000) == 1 then return {1, tonumber(redis.call('GET', KEYS[3]))} end
-local exists, free = run('counter.read', KEYS, K, {}, 0), tonumber(ARGV[1])
+local limit = 2147483647
+local overflow = {err = 'ERR the permits would overflow: a semaphore has at most 2147483647 in total, and at least -2147483647 free'}
+if redis.call('PEXPIRE', KEYS[3], 60000) == 1 then
+  local result = tonumber(redis.call('GET', KEYS[3]))
+  return result == -1 and overflow or {1, result}
+end
+local exists, n = run('counter.read', KEYS, K, {}, 0), tonumber(ARGV[1])
 if exists and ARGV[5] == '0' then
   redis.call('SET', KEYS[3], 0, 'PX', 60000)
   return {1, 0}
 end
+
+local function held()
+  return ARGV[2] == '1' and run('semaphore.sum', KEYS, K, {'-inf', '+inf'}, 0) or redis.call('ZCARD', KEYS[2])
+end
+local free
 if exists then
-  redis.call('SET', KEYS[3], 1, 'PX', 60000)
+  free = exists + n
+else
+  local time = redis.call('TIME')
+  redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
+  free = ARGV[6] + n - held()
+end
+-- Held permits count, so that their release needs no check. Redisson has no such limit, so a
+-- semaphore may already be beyond it, and a change toward the limit is allowed.
+if n > 0 and free + held() > limit or n < 0 and free < -limit then
+  redis.call('SET', KEYS[3], -1, 'PX', 60000) -- a delayed duplicate might otherwise fit
+  return overflow
+end
+
+redis.call('SET', KEYS[3], 1, 'PX', 60000)
+if exists then
   free = redis.pcall('INCRBY', KEYS[1], ARGV[1]) -- keeps the TTL, unlike Redisson
   if type(free) == 'table' then -- rejected: remove the receipt
     redis.call('DEL', KEYS[3])
     return free
   end
 else
-  free = free + ARGV[6]
-  local time = redis.call('TIME')
-  redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
-  if ARGV[2] == '1' then
-    for _, holder in ipairs(redis.call('ZRANGE', KEYS[2], 0, -1)) do free = free - tonumber(string.match(holder, '/(%d+)$')) end
-  else
-    free = free - redis.call('ZCARD', KEYS[2])
-  end
-  redis.call('SET', KEYS[3], 1, 'PX', 60000)
   redis.call('SET', KEYS[1], free)
   -- If the holders expired before the counter, their permits would never return.
   if (tonumber(redis.pcall('PTTL', KEYS[2])) or -1) >= 0 then redis.call('PEXPIRE', KEYS[2], 315360000000) end
