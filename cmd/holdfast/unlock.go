@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
+	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 func unlockCommand(o *options) *cobra.Command {
@@ -45,6 +46,9 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if whoever && owner != "" {
 				return cli.UsageError(errors.New("--owner and --whoever are mutually exclusive"))
+			}
+			if len(owner) > keys.MaxName {
+				return cli.UsageError(fmt.Errorf("--owner is %d bytes long, the maximum is %d", len(owner), keys.MaxName))
 			}
 			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
 				names, err := conn.resolveNames(ctx, args, owner == "")

@@ -216,3 +216,12 @@ func TestCommandsRefuseKeysThatAreNotLocks(t *testing.T) {
 		want(t, c.args, status, c.status, stderr, c.message)
 	}
 }
+
+func TestUnlockRefusesAnOverlongOwnerWithoutRepeatingIt(t *testing.T) {
+	server := redistest.Start(t)
+	status, _, stderr := runCLI(t, "redis://"+server.Addr(), "unlock", "prices", "--owner", strings.Repeat("x", keys.MaxName+1))
+	want(t, "unlock", status, cli.ExitUsage, stderr, "--owner is 4097 bytes long")
+	if strings.Contains(stderr, "xxxx") {
+		t.Errorf("got %.200q, want an error without the owner", stderr)
+	}
+}

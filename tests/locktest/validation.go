@@ -83,6 +83,20 @@ var validation = []scenario{
 			f.wantErr("IsLocked", err, holdfast.ErrInvalidName)
 		}
 	}},
+	{"ForceUnlockOwner refuses an overlong owner without repeating it", func(f *fixture) {
+		l := f.kind.New(f.clients(), f.kind.names(f.name()))
+		h := f.mustLock(l)
+		freed, err := holdfast.ForceUnlockOwner(f.ctx(), l, strings.Repeat("x", 4097))
+		if freed || err == nil || strings.Contains(err.Error(), "xxxx") {
+			f.Errorf("4097 bytes: got %v, %.200v, want an error without the owner", freed, err)
+		}
+		if f.kind.Group == "" { // a lock with members refuses every owner
+			if freed, err := holdfast.ForceUnlockOwner(f.ctx(), l, strings.Repeat("x", 4096)); freed || err != nil {
+				f.Errorf("4096 bytes: got %v, %.200v, want false and no error", freed, err)
+			}
+		}
+		f.mustUnlock(h)
+	}},
 	{"names with special characters work like any other", func(f *fixture) {
 		for _, suffix := range []string{"\n", "\x00\xff", "'; return redis.call('FLUSHALL') --", " ", "naïve ☃", `"`, "{tag}"} {
 			name := f.name() + suffix
