@@ -58,7 +58,8 @@ func readServerList(name string) (all []string, err error) {
 	}
 	defer f.Close()
 	scanner := bufio.NewScanner(f)
-	for scanner.Scan() {
+	number := 1
+	for ; scanner.Scan(); number++ {
 		line := commentPattern.ReplaceAllString(strings.TrimPrefix(scanner.Text(), "\ufeff"), "")
 		if strings.Contains(line, "\x00") {
 			return nil, fmt.Errorf("%s is not UTF-8 text", name)
@@ -66,6 +67,9 @@ func readServerList(name string) (all []string, err error) {
 		if line = strings.TrimSpace(line); line != "" {
 			all = append(all, line)
 		}
+	}
+	if errors.Is(scanner.Err(), bufio.ErrTooLong) {
+		return nil, fmt.Errorf("line %d of %s is too long (64 KiB or more); the file must have one URL per line", number, name)
 	}
 	return all, scanner.Err()
 }

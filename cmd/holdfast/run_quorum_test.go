@@ -45,3 +45,15 @@ func TestMistakesInAQuorumFileAreNamed(t *testing.T) {
 		})
 	}
 }
+
+func TestRunNamesAnOverlongLineOfTheQuorumFile(t *testing.T) {
+	t.Parallel()
+	file := quorumFile(t, "# servers\n\nredis://:"+strings.Repeat("secret", 12_000)+"@localhost:1\n")
+	p := clitest.Start(t, "run", "orders", "--quorum", file, "--", "true")
+	status := p.Status(redistest.HangTimeout)
+	stderr := p.Stderr.String()
+	want(t, "run", status, cli.ExitUsage, stderr, "line 3 of "+file+" is too long")
+	if strings.Contains(stderr, "secret") {
+		t.Errorf("got %.200q, want no password", stderr)
+	}
+}
