@@ -18,6 +18,11 @@ if mode == 'read' then return {0, 0} end
 if mode ~= 'write' and (mode or redis.call('HLEN', lock) > 1) then
   return redis.error_reply('WRONGTYPE the key stores other data: a hash that is not a lock')
 end
+-- A writer that also reads has three fields. More may be data that is too large to list.
+if mode and redis.call('HLEN', lock) > 3 then
+  local checked = run('data.check', {lock}, 0, {'some', ''}, 0)
+  if checked.err then return checked end
+end
 for _, owner in ipairs(redis.call('HKEYS', lock)) do
   if not mode or string.sub(owner, -6) == ':write' then
     local key = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_value'

@@ -15,6 +15,8 @@ var otherData = []Mutation{
 		"internal/otherdata/check.lua", "fields = {ARGV[2]}", "fields = nil"),
 	mutate("data: a huge hash is read", "TestNoScriptReadsAllOfAHugeHash",
 		"internal/otherdata/check.lua", "250000", "1e9"),
+	mutate("data: HolderOf reads a huge hash", "TestNoScriptReadsAllOfAHugeHash",
+		"internal/lockvalue/read.lua", "if checked.err", "if false"),
 	mutate("data: a large hash is not sampled", "TestAReaderDoesNotJoinDataWithAMode",
 		"internal/otherdata/check.lua", "list('HRANDFIELD', KEYS[1], '3')", "nil"),
 	mutate("data: a reader checks every owner", "TestTheCheckOfAReadersTurnIsSmall",

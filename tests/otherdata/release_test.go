@@ -293,6 +293,9 @@ func TestNoScriptReadsAllOfAHugeHash(t *testing.T) {
 	// A multi lock that needs several calls to force-unlock its members does this first.
 	_, err := holdfast.OwnerOf(z.Ctx(), c.RLock(key))
 	z.WantAdvice("OwnerOf", err, "other data")
+	z.Exec("HSET", key, "mode", "write")
+	_, err = holdfast.HolderOf(z.Ctx(), kinds["write"](c))
+	z.WantAdvice("HolderOf", err, "other data")
 	if stats := rdb.Info(z.Ctx(), "commandstats").Val(); strings.Contains(stats, "hkeys") || strings.Contains(stats, "hgetall") {
 		t.Errorf("got %s, want neither HKEYS nor HGETALL", stats)
 	}
