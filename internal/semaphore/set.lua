@@ -25,8 +25,10 @@ if exists and ARGV[5] == '0' then
   return {1, 0}
 end
 
-local function held()
-  return ARGV[2] == '1' and run('semaphore.sum', KEYS, K, {'-inf', '+inf'}, 0) or redis.call('ZCARD', KEYS[2])
+-- If there are more holders than maxRead, each counts as one permit.
+local function held(maxRead)
+  local holders = redis.call('ZCARD', KEYS[2])
+  return ARGV[2] == '1' and holders <= maxRead and run('semaphore.sum', KEYS, K, {'-inf', '+inf'}, 0) or holders
 end
 local free
 if exists then
@@ -34,11 +36,12 @@ if exists then
 else
   local time = redis.call('TIME')
   redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
-  free = ARGV[6] + n - held()
+  free = ARGV[6] + n - held(math.huge)
 end
--- Held permits count, so that their release needs no check. Redisson has no such limit, so a
--- semaphore may already be beyond it, and a change toward the limit is allowed.
-if n > 0 and free + held() > limit or n < 0 and free < -limit then
+-- Held permits count, so that their release needs no check. Adding is frequent, so it reads few
+-- holders. For that reason, and because Redisson has no such limit, a semaphore may already be
+-- beyond it. A change toward the limit is allowed.
+if n > 0 and free + held(100) > limit or n < 0 and free < -limit then
   redis.call('SET', KEYS[3], -1, 'PX', 60000) -- a delayed duplicate might otherwise fit
   return overflow
 end

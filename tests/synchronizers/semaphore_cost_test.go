@@ -45,3 +45,16 @@ func TestPermitsDoesNotReadExpiryTimes(t *testing.T) {
 		}
 	})
 }
+
+// AddPermits is Redisson's release, which a service may call for each request.
+func TestAddPermitsDoesNotReadManyHolders(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		z.Exec("SET", "gpus", 2)
+		for i := range 101 {
+			z.Exec("ZADD", keys.PermitHolders("gpus"), 1e14, strings.Repeat("unreadable", i+1))
+		}
+		z.WantError("AddPermits", z.Client.Semaphore("gpus").AddPermits(z.Ctx(), 1), nil)
+	})
+}
