@@ -54,7 +54,8 @@ func (p *workerPool) inOutage() bool {
 // It uses a pub/sub connection, because go-redis dials only those with the caller's context.
 func (s *Sender) awaitServer(ctx context.Context, key string) (err error) {
 	defer Recover(&err)
-	if idle, _, _ := s.countConnections(key); idle > 0 || s.Topology.leaksConns {
+	// A test begins with the main pool, so idle connections for pipelines would not save a dial.
+	if s.poolStats(key).IdleConns > 0 || s.Topology.leaksConns {
 		return nil
 	}
 	subscribe := s.Topology.rdb.Subscribe
