@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/quorum"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -16,30 +17,38 @@ import (
 // A reentry extends the lease of the caller's own hold, and a release cannot undo that. Such
 // members therefore come last, when no other owner can make the call fail.
 func (a *acquisition) attempt() outcome {
-	if a.Wait.Err() != nil && slices.ContainsFunc(a.members, (*member).isMissing) {
-		return endCall(a.waitError(nil))
+	for slices.ContainsFunc(a.members, (*member).isMissing) {
+		if a.Wait.Err() != nil {
+			return endCall(a.waitError(nil))
+		}
+		next := wanted(a.members)
+		if len(next) == 0 {
+			next = a.members
+		}
+		if result := a.try(next); result.kind != unblocked {
+			return result
+		}
 	}
-	if result := a.try(wanted(a.members)); result.kind != unblocked {
-		return result
-	}
-	return a.try(a.members)
+	return outcome{kind: unblocked}
 }
 
 // try tries once to acquire those of the given members that are missing. Its outcome is
-// unblocked, memberBusy or memberFailed.
+// unblocked, memberBusy or memberFailed. After a late reply, any member may be missing although
+// the outcome is unblocked; see stall.go.
 func (a *acquisition) try(members []*member) outcome {
 	result := a.trySingles(missingClaims(members))
 	for errors.Is(result.err, script.ErrSplit) && a.Wait.Err() == nil { // the batches have changed
 		result = a.trySingles(missingClaims(members))
 	}
-	if result.kind != unblocked {
+	if result.kind != unblocked || len(missingClaims(members)) > 0 {
 		return result
 	}
 	return a.tryQuorums(members)
 }
 
 // trySingles tries the batches of missing single locks concurrently. A call without a wait
-// tries them in order instead, so that two such calls cannot both fail each other.
+// tries them in order instead, so that two such calls cannot both fail each other. If a server is
+// stalled, the call tries only a batch there, and holds nothing meanwhile.
 func (a *acquisition) trySingles(missing []*engine.Claim) outcome {
 	if len(missing) == 0 {
 		return outcome{kind: unblocked}
@@ -53,22 +62,51 @@ func (a *acquisition) trySingles(missing []*engine.Claim) outcome {
 	a.span.Attempt()
 	all := batches(missing, func(c, other *engine.Claim) bool { return c.Lock.CanShareCall(other.Lock) })
 	a.staggered = len(all[0]) < len(a.members)
-	if len(all) == 1 || a.SingleAttempt {
-		for _, batch := range all {
-			if result := a.tryBatch(batch); result.kind != unblocked {
-				return result
-			}
-		}
-		return outcome{kind: unblocked}
+	if !a.staggered {
+		return a.tryBatch(all[0])
 	}
-	// Each request is bounded by the wait and the timeout of an attempt.
-	results, _ := group.Parallel(all, func(batch []*engine.Claim) (outcome, error) { return a.tryBatch(batch), nil })
+	if i := slices.IndexFunc(all, func(batch []*engine.Claim) bool { return a.isStalled(batch[0]) }); i >= 0 {
+		a.backOff(a.members, nil)
+		return a.tryBatch(all[i])
+	}
+	if len(all) > 1 && !a.SingleAttempt {
+		return a.tryConcurrently(all, missing)
+	}
+	for _, batch := range all {
+		var result outcome
+		a.backOffIfLate(batch[0].Latency(), among(batch), nil, func() { result = a.tryBatch(batch) })
+		if result.kind != unblocked {
+			return result
+		}
+	}
+	return outcome{kind: unblocked}
+}
+
+// tryConcurrently tries all batches, which consist of the missing claims.
+func (a *acquisition) tryConcurrently(all [][]*engine.Claim, missing []*engine.Claim) outcome {
+	var results []outcome
+	granted := make(chan []*engine.Claim, len(all))
+	a.backOffIfLate(highestLatency(missing), among(missing), granted, func() {
+		// Each request is bounded by the wait and the timeout of an attempt.
+		results, _ = group.Parallel(all, func(batch []*engine.Claim) (outcome, error) {
+			result := a.tryBatch(batch)
+			if result.kind == unblocked {
+				granted <- batch
+			}
+			return result, nil
+		})
+	})
 	for _, kind := range []outcomeKind{memberFailed, memberBusy} {
 		if i := slices.IndexFunc(results, func(r outcome) bool { return r.kind == kind }); i >= 0 {
 			return results[i]
 		}
 	}
 	return outcome{kind: unblocked}
+}
+
+// among returns a function that reports whether a member has one of the claims.
+func among(claims []*engine.Claim) func(*member) bool {
+	return func(m *member) bool { return slices.Contains(claims, m.claim) }
 }
 
 // awaitProbes gives the probes their share of the wait. They get none of the extra time of
@@ -84,11 +122,13 @@ func (a *acquisition) awaitProbes() {
 
 // tryBatch acquires all claims of a batch or none.
 func (a *acquisition) tryBatch(batch []*engine.Claim) outcome {
+	replied := expectReply(batch[0].Lock)
 	busy, err := engine.TryAcquireAll(batch)
-	switch {
-	case err != nil:
+	if err != nil {
 		return failedAt(a.memberOf(batch[0]), err)
-	case busy != nil:
+	}
+	replied()
+	if busy != nil {
 		return busyAt(a.memberOf(busy))
 	}
 	return outcome{kind: unblocked}
@@ -105,7 +145,8 @@ func (a *acquisition) tryQuorums(members []*member) outcome {
 			continue
 		}
 		a.staggered = true
-		res := m.quorum.Round()
+		var res quorum.Result
+		a.backOffIfLate(m.quorum.RoundTrip(), func(other *member) bool { return other == m }, nil, func() { res = m.quorum.Round() })
 		m.won = res.Hold
 		if m.won != nil {
 			continue

@@ -124,27 +124,29 @@ func nextRun(missing []*member, blocker *member, limit int) []*member {
 }
 
 // awaitNext acquires m. It keeps the earlier members for as long as m changes hands, and
-// otherwise backs off. It waits for m alone, so its outcome is unblocked or callEnded.
+// otherwise backs off, as it does from a stalled server. It waits for m alone, so its outcome is unblocked or callEnded.
 func (a *acquisition) awaitNext(m *member) (result outcome, backedOff bool) {
 	options, kept := engine.WaitOptions{Reserve: a.timeToFinish()}, a.heldBefore(m)
 	if len(kept) == 0 {
 		return a.await(a.Wait, m, options), false
 	}
 	options.KeepsOthers = true
-	patienceBefore := a.patience
+	patienceBefore, stalled := a.patience, false
 	group.Supervise(a.Wait, func(ctx context.Context) { result = a.await(ctx, m, options) }, func(ctx context.Context) bool {
 		// The jitter keeps two calls that block each other from backing off together.
-		for m.changesHands(ctx, a.patience+rand.N(a.patience/8)) {
+		for !a.isStalled(m.claim) && a.changesHands(ctx, m, a.patience+rand.N(a.patience/8)) {
 		}
 		backedOff = ctx.Err() == nil
-		if backedOff {
+		if stalled = backedOff && a.isStalled(m.claim); stalled {
+			a.backOff(kept, nil)
+		} else if backedOff {
 			a.release(kept)
 			a.measureHold(ctx, m)
 		}
 		return false
 	})
 	a.kept = !backedOff
-	if backedOff {
+	if backedOff && !stalled { // a stall says nothing about holds or cycles
 		a.reorder(m, a.patience > patienceBefore)
 	}
 	return result, backedOff
