@@ -1,8 +1,11 @@
 package quorum_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +40,23 @@ func (f *loadFixture) wantToWaitAtTheFirstServer(p groups.Process, name string, 
 	redistest.Await(f.T, time.Second, "the waiter acquires", w.Done)
 	groups.WantErr(f.T, "Lock", w.Err, nil)
 	groups.MustUnlock(f.T, w.Hold)
+}
+
+// stallFirstGate pauses the first server while p waits there, until p's probe has failed.
+func (f *loadFixture) stallFirstGate(p, holder groups.Process) {
+	f.Helper()
+	f.contend(p, holder, "another")
+	held := groups.MustLock(f.T, holder.Quorum("another"))
+	w := fixture.StartWaiter(f.Context(), p.Quorum("another"))
+	time.Sleep(20 * ms)
+	groups.WantErr(f.T, "Pause", f.Servers[0].Pause(), nil)
+	time.Sleep(1200 * ms)
+	groups.WantErr(f.T, "Resume", f.Servers[0].Resume(), nil)
+	groups.MustUnlock(f.T, held)
+	redistest.Await(f.T, time.Second, "the waiter acquires", w.Done)
+	groups.WantErr(f.T, "Lock", w.Err, nil)
+	groups.MustUnlock(f.T, w.Hold)
+	time.Sleep(100 * ms)
 }
 
 // After about a second, a waiter reads the gate's holder and then those of the other members.
@@ -91,6 +111,46 @@ func TestNoCallWaitsAtTheLastServerAfterTheOthersHaveStalled(t *testing.T) {
 		redistest.Await(t, time.Second, "the waiter acquires", w.Done)
 		groups.WantErr(t, "Lock", w.Err, nil)
 		groups.MustUnlock(t, w.Hold)
+	})
+}
+
+// After a stall, the callers are split between two gates. One that kept its turn at the first
+// behind all waiters of the second would look like a stale key, and prolong the split.
+func TestACallThatKeepsATurnGoesFirstAtTheNextGate(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p, other := f.connect(f.NewProcess()), f.connect(f.NewProcess())
+		f.stallFirstGate(p, other)
+		f.contend(p, other, "orders")
+		held := groups.MustLock(t, other[1].MultiLock(other[1].RLock("orders"), other[2].RLock("orders")))
+		var waiters sync.WaitGroup
+		var served atomic.Int32
+		for range 5 {
+			member := f.NewProcess()[1].RLock("orders")
+			waiters.Go(func() {
+				groups.WantErr(t, "a waiter at the second gate", member.Do(t.Context(), func(context.Context) error {
+					served.Add(1)
+					time.Sleep(20 * ms)
+					return nil
+				}), nil)
+			})
+		}
+		time.Sleep(100 * ms)
+		w := fixture.StartWaiter(t.Context(), groups.OpenQuorum(p))
+		time.Sleep(30 * ms)
+		if groups.CountKeys(t, f.Servers[0], "orders") != 1 {
+			t.Error("got no turn at the first gate, want the call to keep it")
+		}
+
+		groups.MustUnlock(t, held)
+		redistest.Await(t, time.Second, "the call acquires", w.Done)
+		groups.WantErr(t, "Lock", w.Err, nil)
+		if got := served.Load(); got != 0 {
+			t.Errorf("got %d waiters served before the call, want none", got)
+		}
+		groups.MustUnlock(t, w.Hold)
+		waiters.Wait()
 	})
 }
 

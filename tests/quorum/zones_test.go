@@ -64,6 +64,40 @@ func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
 	}
 }
 
+// The first server is slow for all processes but one, which keeps a turn there while it waits with
+// the others at the second. If it went first, it would get several times its share.
+func TestACallerThatPassesTwoGatesOvertakesNoWaiters(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		zone   zone
+		stalls bool
+	}{
+		"near all servers":       {zone{2 * ms, 2 * ms, 2 * ms}, false},
+		"distant, after a stall": {zone{0, 20 * ms, 20 * ms}, true},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, 3, redistest.RoundTrip)
+			defer f.Stop()
+			processes := []groups.Process{f.connect(f.newProcessIn(c.zone))}
+			for range 12 {
+				processes = append(processes, f.connect(f.newProcessIn(zone{20 * ms, 0, 2 * ms})))
+			}
+			if c.stalls {
+				f.stallFirstGate(processes[0], processes[1])
+			}
+			var loops []*groups.Loop
+			for _, p := range processes {
+				loops = append(loops, f.KeepBusy(groups.OpenQuorum(p), 10*ms))
+			}
+			time.Sleep(time.Second)
+			even := 2 * f.Measure(2*time.Second, loops).PerSecond / float64(len(loops))
+			if got := float64(loops[0].Calls.Load()); got > 1.6*even {
+				t.Errorf("got %v turns for that caller, want about %.0f", got, even)
+			}
+		})
+	}
+}
+
 func TestASlowServerDelaysNoCallWithoutContention(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
