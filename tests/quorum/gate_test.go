@@ -118,40 +118,47 @@ func TestNoCallWaitsAtTheLastServerAfterTheOthersHaveStalled(t *testing.T) {
 // behind all waiters of the second would look like a stale key, and prolong the split.
 func TestACallThatKeepsATurnGoesFirstAtTheNextGate(t *testing.T) {
 	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		f := newLoadFixture(t, 3, ms)
-		p, other := f.connect(f.NewProcess()), f.connect(f.NewProcess())
-		f.stallFirstGate(p, other)
-		f.contend(p, other, "orders")
-		held := groups.MustLock(t, other[1].MultiLock(other[1].RLock("orders"), other[2].RLock("orders")))
-		var waiters sync.WaitGroup
-		var served atomic.Int32
-		for range 5 {
-			member := f.NewProcess()[1].RLock("orders")
-			waiters.Go(func() {
-				groups.WantErr(t, "a waiter at the second gate", member.Do(t.Context(), func(context.Context) error {
-					served.Add(1)
-					time.Sleep(20 * ms)
-					return nil
-				}), nil)
-			})
-		}
-		time.Sleep(100 * ms)
-		w := fixture.StartWaiter(t.Context(), groups.OpenQuorum(p))
-		time.Sleep(30 * ms)
-		if groups.CountKeys(t, f.Servers[0], "orders") != 1 {
-			t.Error("got no turn at the first gate, want the call to keep it")
-		}
+	for turn := range 2 {
+		redistest.RunVirtual(t, fmt.Sprint("a turn at server ", turn), func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms)
+			p, other := f.connect(f.NewProcess()), f.connect(f.NewProcess())
+			f.stallFirstGate(p, other)
+			if turn == 1 { // only the first server has failed a probe, and is now too slow for a gate
+				f.Servers[0].SetRoundTrip(10 * ms)
+				f.connect(f.connect(p))
+			}
+			f.contend(p, other, "orders")
+			time.Sleep(50 * ms) // for the slow server's releases
+			held := groups.MustLock(t, other[2].MultiLock(other[1-turn].RLock("orders"), other[2].RLock("orders")))
+			var waiters sync.WaitGroup
+			var served atomic.Int32
+			for range 5 {
+				member := f.NewProcess()[turn+1].RLock("orders")
+				waiters.Go(func() {
+					groups.WantErr(t, "a waiter at the next gate", member.Do(t.Context(), func(context.Context) error {
+						served.Add(1)
+						time.Sleep(20 * ms)
+						return nil
+					}), nil)
+				})
+			}
+			time.Sleep(100 * ms)
+			w := fixture.StartWaiter(t.Context(), groups.OpenQuorum(p))
+			time.Sleep(30 * ms)
+			if groups.CountKeys(t, f.Servers[turn], "orders") != 1 {
+				t.Error("got no turn at the gate, want the call to keep it")
+			}
 
-		groups.MustUnlock(t, held)
-		redistest.Await(t, time.Second, "the call acquires", w.Done)
-		groups.WantErr(t, "Lock", w.Err, nil)
-		if got := served.Load(); got != 0 {
-			t.Errorf("got %d waiters served before the call, want none", got)
-		}
-		groups.MustUnlock(t, w.Hold)
-		waiters.Wait()
-	})
+			groups.MustUnlock(t, held)
+			redistest.Await(t, time.Second, "the call acquires", w.Done)
+			groups.WantErr(t, "Lock", w.Err, nil)
+			if got := served.Load(); got != 0 {
+				t.Errorf("got %d waiters served before the call, want none", got)
+			}
+			groups.MustUnlock(t, w.Hold)
+			waiters.Wait()
+		})
+	}
 }
 
 // The first server replies after each round has been decided. If only the losers moved their
