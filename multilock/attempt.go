@@ -25,7 +25,7 @@ func (a *acquisition) attempt() outcome {
 		if len(next) == 0 {
 			next = a.members
 		}
-		if result := a.try(next); result.kind != unblocked {
+		if result := a.try(next); result.kind != unblocked && !a.outwaitsRival(result) {
 			return result
 		}
 	}

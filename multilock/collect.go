@@ -124,7 +124,8 @@ func nextRun(missing []*member, blocker *member, limit int) []*member {
 }
 
 // awaitNext acquires m. It keeps the earlier members for as long as m changes hands, and
-// otherwise backs off, as it does from a stalled server. It waits for m alone, so its outcome is unblocked or callEnded.
+// otherwise backs off, as it does from a stalled server. It waits for m alone, so its outcome is
+// unblocked or callEnded.
 func (a *acquisition) awaitNext(m *member) (result outcome, backedOff bool) {
 	options, kept := engine.WaitOptions{Reserve: a.timeToFinish()}, a.heldBefore(m)
 	if len(kept) == 0 {

@@ -58,10 +58,22 @@ func (a *acquisition) backOffIfLate(
 
 // backOff releases the held ones among members, and claims, because of a late reply.
 func (a *acquisition) backOff(members []*member, claims []*engine.Claim) {
-	if len(claims) > 0 || slices.ContainsFunc(members, func(m *member) bool { return !m.isMissing() }) {
+	a.outOfOrder = true
+	if len(claims) > 0 || slices.ContainsFunc(members, (*member).isHeld) {
 		a.lateReplies++
 		a.releaseWith(members, claims, true) // even a single attempt acquires them again
 	}
+}
+
+// outwaitsRival reports whether a call without a wait should try a busy member once more, and
+// pauses first. After a back-off, another such call may have that member, and be about to fail at
+// one that this call holds. If both gave up, a scheduled job would not run at all.
+func (a *acquisition) outwaitsRival(result outcome) bool {
+	if !a.SingleAttempt || !a.outOfOrder || result.kind != memberBusy || !slices.ContainsFunc(a.members, (*member).isHeld) {
+		return false
+	}
+	a.outOfOrder = false
+	return group.Sleep(a.Wait, a.replyLimit(highestLatency(a.Claims)))
 }
 
 // awaitedServers records since when the multi locks of one client have been waiting for each

@@ -12,6 +12,8 @@ var stalls = []Mutation{
 		"multilock/holders.go", "a.replyLimit(m.claim.Latency())", "time.Hour"),
 	mutate("stall: the final renewal keeps the members", "TestAMultiLockReleasesItsMembersWhileTheFinalRenewalIsLate",
 		"multilock/acquisition.go", "a.staggered && !a.SingleAttempt", "false"),
+	mutate("stall: two single attempts fail each other", "TestOneOfTwoSingleAttemptsSucceedsAfterABackOff",
+		"multilock/stall.go", "a.outOfOrder = true", ""),
 	mutate("stall: a distant server counts as stalled", "TestAMultiLockDoesNotMistakeSlowServersForStalledOnes",
 		"multilock/stall.go", "3*latency", "0*latency"),
 }

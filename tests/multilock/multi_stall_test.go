@@ -2,6 +2,7 @@ package multilock_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -84,6 +85,41 @@ func TestAMultiLockReleasesItsMembersWhileAReplyIsLate(t *testing.T) {
 			groups.MustUnlock(f.T, groups.MustLock(f.T, f.healthy, holdfast.WithWait(0)))
 			groups.WantErr(f.T, "Resume", f.server.Resume(), nil)
 			f.finish()
+		})
+	}
+}
+
+// Two processes run a scheduled job. The second takes the member that the first has released,
+// so each has one member when the server replies.
+func TestOneOfTwoSingleAttemptsSucceedsAfterABackOff(t *testing.T) {
+	t.Parallel()
+	for lag := 20 * ms; lag < 300*ms; lag += 30 * ms {
+		redistest.RunVirtual(t, lag.String(), func(t *testing.T) {
+			load := groups.NewLoad(t, 2, ms)
+			defer load.Stop()
+			var locks [2]holdfast.Lock
+			for i := range locks {
+				p := load.NewProcess()
+				locks[i] = p[0].MultiLock(p.Everywhere("job")...)
+				groups.MustUnlock(t, groups.MustLock(t, locks[i]))
+			}
+			load.Servers[1].SetRoundTrip(190 * ms)
+			var runs atomic.Int32
+			for _, lock := range locks {
+				load.Callers.Go(func() {
+					switch err := lock.Do(load.Ctx, load.Work(time.Second, "job"), holdfast.WithWait(0)); {
+					case err == nil:
+						runs.Add(1)
+					case !errors.Is(err, holdfast.ErrNotAcquired):
+						t.Errorf("got %v, want nil or ErrNotAcquired", err)
+					}
+				})
+				time.Sleep(lag)
+			}
+			load.Callers.Wait()
+			if n := runs.Load(); n != 1 {
+				t.Errorf("got %d runs of the job, want 1", n)
+			}
 		})
 	}
 }
