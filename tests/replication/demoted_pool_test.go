@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"net"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,9 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// dialFormerMaster returns a client whose idle connections all lead to a replica, while new
-// ones lead to the master at addr.
-func dialFormerMaster(z *fixture.Env, addr string) *redis.Client {
+// dialFormerMaster returns a client whose idle connections all lead to a replica at the given
+// distance, while new ones lead to the master at addr.
+func dialFormerMaster(z *fixture.Env, addr string, roundTrip time.Duration) *redis.Client {
 	const idle = 30
 	former := redistest.Start(z.T)
 	var moved atomic.Bool
@@ -37,6 +36,7 @@ func dialFormerMaster(z *fixture.Env, addr string) *redis.Client {
 		z.WantError("PING", conn.Ping(z.Ctx()).Err(), nil)
 	}
 	makeReadOnly(z, former)
+	former.SetRoundTrip(roundTrip)
 	moved.Store(true)
 	return rdb
 }
@@ -55,7 +55,7 @@ func TestIdleConnectionsToADemotedMasterCostNoCall(t *testing.T) {
 			return attempt(z, c.MultiLock(c.RLock("a"), c.RLock("b")))
 		},
 		"quorum lock": func(z *fixture.Env, c *holdfast.Client) error {
-			second := z.NewClient(dialFormerMaster(z, redistest.Start(z.T).Addr()))
+			second := z.NewClient(dialFormerMaster(z, redistest.Start(z.T).Addr(), time.Millisecond))
 			third := z.NewClient(z.Dial(redistest.Start(z.T).Addr()))
 			return attempt(z, c.RedLock(c.RLock("job"), second.RLock("job"), third.RLock("job")))
 		},
@@ -70,22 +70,48 @@ func TestIdleConnectionsToADemotedMasterCostNoCall(t *testing.T) {
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t)
-			z.WantError("the first call", call(z, z.NewClient(dialFormerMaster(z, z.Server.Addr()))), nil)
+			z.WantError("the first call", call(z, z.NewClient(dialFormerMaster(z, z.Server.Addr(), time.Millisecond))), nil)
 		})
 	}
 }
 
-// The address still leads to the replica, so further connections would not help.
-func TestACallOnAReplicaOpensFewConnections(t *testing.T) {
+// The address still leads to the replica, and the pool refills itself. Each call costs the
+// connection that go-redis discards, and one call a second replaces the others.
+func TestCallsOnAReplicaOpenFewConnections(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const calls, idle = 50, 20
+		z := fixture.New(t)
+		makeReadOnly(z, z.Server)
+		var dials atomic.Int32
+		lock := z.NewClient(z.Dial(z.Server.Addr(), func(o *redis.Options) {
+			o.PoolSize, o.MinIdleConns = 200, idle
+			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				dials.Add(1)
+				return simnet.Dial(ctx, network, addr)
+			}
+		})).FairLock("orders")
+		for range calls {
+			_, err := lock.TryLock(z.Ctx(), 0, 0)
+			z.WantRefusal("TryLock", err, "READONLY")
+		}
+		if n, limit := dials.Load(), int32(2*(calls+2*idle)); n > limit {
+			t.Errorf("got %d connections, want at most %d", n, limit)
+		}
+	})
+}
+
+// Trying every connection would take longer than the caller allows.
+func TestADeadlineDoesNotHideAReplicasRefusal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		replica := redistest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(z.Server.Port))
-		rdb := z.Dial(replica.Addr())
-		_, err := z.NewClient(rdb).FairLock("orders").TryLock(z.Ctx(), 0, 0)
-		z.WantRefusal("TryLock", err, "READONLY")
-		if n := rdb.PoolStats().Misses; n > 5 {
-			t.Errorf("got %d connections, want at most 5", n)
+		rdb := dialFormerMaster(z, z.Server.Addr(), 20*time.Millisecond)
+		ctx, cancel := context.WithTimeout(z.Ctx(), 250*time.Millisecond)
+		defer cancel()
+		_, err := z.NewClient(rdb).FairLock("orders").TryLock(ctx, 0, 0)
+		if !redis.HasErrorPrefix(err, "READONLY") {
+			t.Errorf("got %v, want Redis's READONLY", err)
 		}
 	})
 }
