@@ -3,6 +3,7 @@ package script
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
 	"time"
 )
@@ -12,7 +13,8 @@ import (
 // all those dials succeed when the server returns.
 //
 // Spacing out the dials would delay the recovery, because a new dial notices it first. So each
-// call still dials, but outside the pool, where the end of its search cancels the dial.
+// call still dials, but outside the pool, where the end of its search cancels the dial. With
+// TLS, go-redis's own dialer ignores that, but the dial then ends after one DialTimeout.
 //
 // That only delays a call that has sent nothing, so exclusion does not depend on it. If the
 // server is merely slow, it costs the test one more handshake.
@@ -47,15 +49,27 @@ func (p *workerPool) inOutage() bool {
 		time.Since(p.silentSince) >= max(outageAfter, p.latency.allowance())
 }
 
-// awaitServer waits until the server of key accepts or refuses a connection, unless the pool has
-// an idle one. It returns an error if ctx is done first, or if the dials or the handshake get no
-// reply. Other errors are left to the pool, which has its own rules for retries.
+// dialsHang reports whether a test would add a dial to several that have not finished. It would
+// not if the pool is full, or if a frozen server accepts connections. awaitServer would then
+// exceed the pool's size, with handshakes that closing the Redis client does not end.
+func (s *Sender) dialsHang(key string) bool {
+	stats, size := s.poolStats(key), math.MaxInt // a test begins with the main pool
+	if node, _ := s.Topology.nodeOf(key); node != nil {
+		size = node.Options().PoolSize
+	} else if _, n, known := PipelineLimits(s.Topology.rdb); known {
+		size = n
+	}
+	return stats.IdleConns == 0 && stats.PendingRequests >= maxOutageTests && int(stats.TotalConns+stats.PendingRequests) < size
+}
+
+// awaitServer waits until the server of key accepts or refuses a connection, if the pool's dials
+// hang. It returns an error if ctx is done first, or if the dials or the handshake get no reply.
+// Other errors are left to the pool, which has its own rules for retries.
 //
 // It uses a pub/sub connection, because go-redis dials only those with the caller's context.
 func (s *Sender) awaitServer(ctx context.Context, key string) (err error) {
 	defer Recover(&err)
-	// A test begins with the main pool, so idle connections for pipelines would not save a dial.
-	if s.poolStats(key).IdleConns > 0 || s.Topology.leaksConns {
+	if !s.dialsHang(key) || s.Topology.leaksConns {
 		return nil
 	}
 	subscribe := s.Topology.rdb.Subscribe

@@ -74,3 +74,24 @@ func TestAnOutageCausesNoStormOfConnections(t *testing.T) {
 		})
 	}
 }
+
+// A frozen server accepts connections, so no dial hangs. A connection outside the pool would
+// outlive the Redis client, for as long as its handshake waits.
+func TestAFrozenServerGetsNoConnectionsOutsideThePool(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := &fixture.Env{T: t, Server: redistest.Start(t)}
+		rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.PoolSize, o.ReadTimeout = 160, 5*time.Second })
+		lock := z.NewClient(rdb).RLock("orders")
+		z.MustUnlock(z.MustLock(lock))
+		time.Sleep(2 * time.Second)
+		before := rdb.PoolStats().PubSubStats.Created
+		z.WantError("freezing", z.Server.Pause(), nil)
+		defer z.Server.Resume()
+		_, err := lock.TryLock(z.Ctx(), 0, 0)
+		z.WantError("TryLock", err, holdfast.ErrUnavailable)
+		if n := rdb.PoolStats().PubSubStats.Created - before; n > 1 { // the subscription may reconnect
+			t.Errorf("got %d connections outside the pool, want at most 1", n)
+		}
+	})
+}
