@@ -27,7 +27,11 @@ const replyMargin = 100 * time.Millisecond
 // with the given latency. An acquire can take a PING and a retry besides its own round trip.
 // The limit doubles with each back-off, so that a wrong estimate cannot cause a livelock.
 func (a *acquisition) replyLimit(latency time.Duration) time.Duration {
-	return (replyMargin + 3*latency) << min(a.lateReplies, 8)
+	margin := replyMargin
+	if a.hasFairMember && !a.waitingSince.IsZero() {
+		margin = firstPatience // a back-off costs another pass through its queue
+	}
+	return (margin + 3*latency) << min(a.lateReplies, 8)
 }
 
 func highestLatency(claims []*engine.Claim) (latency time.Duration) {

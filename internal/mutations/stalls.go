@@ -14,6 +14,8 @@ var stalls = []Mutation{
 		"multilock/acquisition.go", "a.staggered && !a.SingleAttempt", "false"),
 	mutate("stall: two single attempts fail each other", "TestOneOfTwoSingleAttemptsSucceedsAfterABackOff",
 		"multilock/stall.go", "a.outOfOrder = true", ""),
+	mutate("stall: a late reply costs a turn at a fair member", "TestASlightlyLateReplyCostsNoTurnAtAFairMember",
+		"multilock/stall.go", "a.hasFairMember &&", "false &&"),
 	mutate("stall: a distant server counts as stalled", "TestAMultiLockDoesNotMistakeSlowServersForStalledOnes",
 		"multilock/stall.go", "3*latency", "0*latency"),
 }

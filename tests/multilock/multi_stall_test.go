@@ -124,6 +124,31 @@ func TestOneOfTwoSingleAttemptsSucceedsAfterABackOff(t *testing.T) {
 	}
 }
 
+// The call has waited for its turn at a fair member, and its other member's reply is then a
+// little late. Another pass through the queue would take longer than its wait.
+func TestASlightlyLateReplyCostsNoTurnAtAFairMember(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		load := groups.NewLoad(t, 2, ms)
+		defer load.Stop()
+		own, others := load.NewProcess(), load.NewProcess()
+		lock := own[0].MultiLock(own[0].FairLock("hot"), own[1].RLock("free"))
+		groups.MustUnlock(t, groups.MustLock(t, lock))
+		ahead := groups.MustLock(t, others[0].FairLock("hot"))
+		load.Callers.Go(func() {
+			groups.WantErr(t, "the multi lock", lock.Do(load.Ctx, load.Work(ms, "hot"), holdfast.WithWait(time.Second)), nil)
+		})
+		time.Sleep(50 * ms)
+		load.Callers.Go(func() { _ = others[0].FairLock("hot").Do(load.Ctx, load.Work(2*time.Second, "hot")) })
+		time.Sleep(50 * ms)
+		groups.WantErr(t, "Pause", load.Servers[1].Pause(), nil)
+		groups.MustUnlock(t, ahead)
+		time.Sleep(150 * ms)
+		groups.WantErr(t, "Resume", load.Servers[1].Resume(), nil)
+		load.Callers.Wait()
+	})
+}
+
 // A hundred calls a second would occupy the healthy member even if each one kept it briefly.
 func TestNewMultiLocksLeaveAHealthyMemberAloneDuringAStall(t *testing.T) {
 	t.Parallel()
