@@ -118,11 +118,16 @@ func TestNoCallWaitsAtTheLastServerAfterTheOthersHaveStalled(t *testing.T) {
 // behind all waiters of the second would look like a stale key, and prolong the split.
 func TestACallThatKeepsATurnGoesFirstAtTheNextGate(t *testing.T) {
 	t.Parallel()
-	for turn := range 2 {
-		redistest.RunVirtual(t, fmt.Sprint("a turn at server ", turn), func(t *testing.T) {
-			f := newLoadFixture(t, 3, ms)
+	for name, c := range map[string]struct {
+		turn   int
+		stalls bool
+	}{"a turn at the first server": {0, true}, "a turn at the second": {1, true}, "not without a stall": {1, false}} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f, turn := newLoadFixture(t, 3, ms), c.turn
 			p, other := f.connect(f.NewProcess()), f.connect(f.NewProcess())
-			f.stallFirstGate(p, other)
+			if c.stalls {
+				f.stallFirstGate(p, other)
+			}
 			if turn == 1 { // only the first server has failed a probe, and is now too slow for a gate
 				f.Servers[0].SetRoundTrip(10 * ms)
 				f.connect(f.connect(p))
@@ -143,7 +148,16 @@ func TestACallThatKeepsATurnGoesFirstAtTheNextGate(t *testing.T) {
 				})
 			}
 			time.Sleep(100 * ms)
+			ahead := groups.MustLock(t, other[turn].RLock("orders"))
 			w := fixture.StartWaiter(t.Context(), groups.OpenQuorum(p))
+			time.Sleep(10 * ms)
+			if turn == 0 {
+				waiters.Go(func() {
+					groups.WantErr(t, "the waiter behind the turn", groups.OpenQuorum(p).Do(t.Context(), f.Work(ms, "orders")), nil)
+				})
+			}
+			time.Sleep(10 * ms)
+			groups.MustUnlock(t, ahead)
 			time.Sleep(30 * ms)
 			if groups.CountKeys(t, f.Servers[turn], "orders") != 1 {
 				t.Error("got no turn at the gate, want the call to keep it")
@@ -152,8 +166,8 @@ func TestACallThatKeepsATurnGoesFirstAtTheNextGate(t *testing.T) {
 			groups.MustUnlock(t, held)
 			redistest.Await(t, time.Second, "the call acquires", w.Done)
 			groups.WantErr(t, "Lock", w.Err, nil)
-			if got := served.Load(); got != 0 {
-				t.Errorf("got %d waiters served before the call, want none", got)
+			if got := served.Load(); (got == 0) != c.stalls {
+				t.Errorf("got %d waiters served before the call, want none only after a stall", got)
 			}
 			groups.MustUnlock(t, w.Hold)
 			waiters.Wait()

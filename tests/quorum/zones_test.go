@@ -98,6 +98,37 @@ func TestACallerThatPassesTwoGatesOvertakesNoWaiters(t *testing.T) {
 	}
 }
 
+// The deployment is the same, and the near process has one caller. The first server pauses once,
+// which fails that caller's probe.
+func TestAStallTakesNoShareFromAZone(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, redistest.RoundTrip)
+		defer f.Stop()
+		processes := []groups.Process{f.connect(f.newProcessIn(zone{2 * ms, 2 * ms, 2 * ms}))}
+		for range 12 {
+			processes = append(processes, f.connect(f.newProcessIn(zone{20 * ms, 0, 2 * ms})))
+		}
+		var loops []*groups.Loop
+		for _, p := range processes {
+			loops = append(loops, f.Repeat(0, func(ctx context.Context) error {
+				for groups.OpenQuorum(p).Do(ctx, f.Work(10*ms, "orders"), holdfast.WithWait(280*ms)) != nil && ctx.Err() == nil {
+				}
+				return nil
+			}))
+		}
+		time.Sleep(time.Second)
+		groups.WantErr(t, "Pause", f.Servers[0].Pause(), nil)
+		time.Sleep(300 * ms)
+		groups.WantErr(t, "Resume", f.Servers[0].Resume(), nil)
+		time.Sleep(time.Second)
+		even := 2 * f.Measure(2*time.Second, loops).PerSecond / float64(len(loops))
+		if got := float64(loops[0].Calls.Load()); got > 2*even {
+			t.Errorf("got %v turns for the near caller, want about %.0f", got, even)
+		}
+	})
+}
+
 func TestASlowServerDelaysNoCallWithoutContention(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
