@@ -72,11 +72,14 @@ func (a *acquisition) backOff(members []*member, claims []*engine.Claim) {
 // outwaitsRival reports whether a call without a wait should try a busy member once more, and
 // pauses first. After a back-off, another such call may have that member, and be about to fail at
 // one that this call holds. If both gave up, a scheduled job would not run at all.
+//
+// A ForceUnlock during the pause would free that member and delete the others, so those count as
+// kept, and are confirmed before the call succeeds.
 func (a *acquisition) outwaitsRival(result outcome) bool {
 	if !a.SingleAttempt || !a.outOfOrder || result.kind != memberBusy || !slices.ContainsFunc(a.members, (*member).isHeld) {
 		return false
 	}
-	a.outOfOrder = false
+	a.outOfOrder, a.kept = false, true
 	return group.Sleep(a.Wait, a.replyLimit(highestLatency(a.Claims)))
 }
 

@@ -16,6 +16,8 @@ var stalls = []Mutation{
 		"multilock/stall.go", "a.outOfOrder = true", ""),
 	mutate("stall: a late reply costs a turn at a fair member", "TestASlightlyLateReplyCostsNoTurnAtAFairMember",
 		"multilock/stall.go", "a.hasFairMember &&", "false &&"),
+	mutate("stall: members are not confirmed after the pause", "TestAMemberThatIsDeletedDuringThePauseDoesNotCount",
+		"multilock/stall.go", "a.kept = false, true", "a.kept = false, false"),
 	mutate("stall: a distant server counts as stalled", "TestAMultiLockDoesNotMistakeSlowServersForStalledOnes",
 		"multilock/stall.go", "3*latency", "0*latency"),
 }

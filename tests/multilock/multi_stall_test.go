@@ -124,6 +124,35 @@ func TestOneOfTwoSingleAttemptsSucceedsAfterABackOff(t *testing.T) {
 	}
 }
 
+// A stall has made a call without a wait take its second member first, and it pauses for the other.
+// An operator then force-unlocks both, and another process takes the second.
+func TestAMemberThatIsDeletedDuringThePauseDoesNotCount(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		load := groups.NewLoad(t, 2, ms)
+		defer load.Stop()
+		own, others := load.NewProcess(), load.NewProcess()
+		lock := own[0].MultiLock(own.Everywhere("job")...)
+		groups.MustUnlock(t, groups.MustLock(t, lock))
+		groups.MustLock(t, others[0].RLock("job"), holdfast.WithLease(time.Minute))
+		groups.WantErr(t, "Pause", load.Servers[1].Pause(), nil)
+		load.Callers.Go(func() { _ = own[0].MultiLock(own.Everywhere("other")...).Do(load.Ctx, load.Work(ms, "other")) })
+		time.Sleep(120 * ms)
+		load.Callers.Go(func() {
+			if _, err := lock.Lock(load.Ctx, holdfast.WithWait(0)); err == nil {
+				t.Error("got the multi lock, want an error because another process has a member")
+			}
+		})
+		time.Sleep(30 * ms)
+		groups.WantErr(t, "Resume", load.Servers[1].Resume(), nil)
+		time.Sleep(50 * ms)
+		_, err := others[0].MultiLock(others.Everywhere("job")...).ForceUnlock(load.Ctx)
+		groups.WantErr(t, "ForceUnlock", err, nil)
+		groups.MustLock(t, others[1].RLock("job"), holdfast.WithWait(0))
+		load.Callers.Wait()
+	})
+}
+
 // The call has waited for its turn at a fair member, and its other member's reply is then a
 // little late. Another pass through the queue would take longer than its wait.
 func TestASlightlyLateReplyCostsNoTurnAtAFairMember(t *testing.T) {
