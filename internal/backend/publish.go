@@ -164,6 +164,7 @@ const (
 // sends commands without a key to one master after another, and the others follow the channel.
 func (p *PublishMode) startProbe() (overdue <-chan time.Time) {
 	severalNodes := p.command == "" && p.topology.HasNodes()
+	early := p.probeDone != nil && p.probeTimeout < probeInterval
 	switch left := p.probeTimeout - time.Since(p.probeStart); {
 	case p.probeDone == nil:
 		p.probeDone = make(chan struct{})
@@ -180,7 +181,7 @@ func (p *PublishMode) startProbe() (overdue <-chan time.Time) {
 		p.probeChannel = p.testChannel()
 	}
 	p.probeStart, p.probeTimeout = time.Now(), min(max(2*p.probeTimeout, firstProbeTimeout), probeInterval)
-	go p.probe(p.probeChannel) // bounded by the Redis client's timeouts
+	go p.probe(p.probeChannel, early) // bounded by the Redis client's timeouts
 	if !severalNodes {
 		return nil
 	}
@@ -188,7 +189,8 @@ func (p *PublishMode) startProbe() (overdue <-chan time.Time) {
 }
 
 // distantChannel returns a variant of channel whose slot is far from the given one, and thus
-// probably on another master. An ACL that permits a prefix of channel permits it too.
+// probably on another master. Only the end of its hash tag differs, so that an ACL is likely to
+// permit it. A refusal of the channel would not change the result; see isPermitted.
 func distantChannel(channel string, slot int) string {
 	for i := range 100 {
 		variant := strings.Replace(channel, "}", strconv.Itoa(i)+"}", 1)
@@ -226,13 +228,15 @@ func (p *PublishMode) awaitProbe(ctx context.Context, stop <-chan struct{}, time
 	}
 }
 
-func (p *PublishMode) probe(channel string) {
+// probe ends the wait of all callers, unless it is early and fails. The first probe may then just
+// be slow, and a limit on the Redis client's concurrency may have refused this one.
+func (p *PublishMode) probe(channel string, early bool) {
 	found, err := p.detect(unsampledContext, channel)
 	// The slot map may have a dead master, or be from before the cluster had any slots.
 	script.ReloadSlotsAfter(unsampledContext, p.rdb, err)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.Resolved.Load() { // by a concurrent probe
+	if p.Resolved.Load() || early && err != nil { // a concurrent probe decides
 		return
 	}
 	p.probeErr, p.nextProbe = err, time.Now().Add(probeInterval)

@@ -2,11 +2,14 @@ package network
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -130,6 +133,29 @@ func TestAFrozenMasterDoesNotDelayFirstLocksOnAnother(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The cluster is healthy but slow, and a hook refuses a probe while another one is running.
+func TestARefusedSecondProbeDoesNotFailTheFirstLock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		c := newStaticCluster(t)
+		for _, shard := range c.shards.Load() {
+			shard[0].SetRoundTrip(40 * time.Millisecond)
+		}
+		rdb := c.dial()
+		var probes atomic.Int32
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if cmds[0].Name() == "pubsub" && probes.Add(1) > 1 {
+				return errors.New("too many concurrent commands")
+			}
+			return send()
+		}))
+		c.MustUnlock(c.MustLock(c.NewClient(rdb).RLock("{b}"), holdfast.WithWait(0)))
+		if n := probes.Load(); n < 2 {
+			t.Errorf("got %d probes, want several", n)
+		}
+	})
 }
 
 // A service starts when a master has crashed, and its replica is promoted a little later.
