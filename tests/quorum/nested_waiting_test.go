@@ -116,8 +116,11 @@ func TestCancellationAfterAnUnansweredQuorumRoundDoesNotReportContention(t *test
 				f.injectFault(i, "orders", faultproxy.GateRequest(gate))
 			}
 			groups.MustUnlock(t, other)
-			redistest.Eventually(t, 5*time.Second, "the plain member is acquired", func() bool { return groups.CountKeys(t, f.servers[0], "plain") == 1 })
-			redistest.Eventually(t, 5*time.Second, "the plain member is rolled back", func() bool { return groups.CountKeys(t, f.servers[0], "plain") == 0 })
+			redistest.Eventually(t, 5*time.Second, "the round has one vote", func() bool { return groups.CountKeys(t, f.servers[0], "orders") == 1 })
+			// The next round follows the rollback within milliseconds, which Eventually would miss.
+			for end := time.Now().Add(5 * time.Second); groups.CountKeys(t, f.servers[0], "orders") == 1 && time.Now().Before(end); {
+				time.Sleep(ms)
+			}
 			cancel()
 			err := <-got
 			if strings.Contains(err.Error(), "another owner") {

@@ -106,6 +106,8 @@ func TestADeadlineDoesNotHideAReplicasRefusal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
+		makeReadOnly(z, z.Server)
+		z.Server.SetRoundTrip(20 * time.Millisecond)
 		rdb := dialFormerMaster(z, z.Server.Addr(), 20*time.Millisecond)
 		ctx, cancel := context.WithTimeout(z.Ctx(), 250*time.Millisecond)
 		defer cancel()
