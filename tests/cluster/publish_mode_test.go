@@ -169,7 +169,7 @@ func TestAWrappedClusterClientUsesBothPublishModes(t *testing.T) {
 }
 
 // Without PUBSUB SHARDNUMSUB, a client cannot detect sharded pub/sub. It then uses each
-// mode that its ACL permits, and tries a forbidden command at most once per node.
+// mode that its ACL permits, and tries a forbidden command at most once per probe.
 func TestAClientDeniedShardNumSubUsesEveryPermittedPublishMode(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
@@ -199,12 +199,17 @@ func TestAClientDeniedShardNumSubUsesEveryPermittedPublishMode(t *testing.T) {
 			}
 			r := fixture.NewRecorder()
 			wantMutualWakeUps(z.NewClient(rdb, r.Options()...), r, peers...)
-			for _, node := range z.Nodes.Nodes {
-				log := node.Do(z.Ctx(), "ACL", "LOG").String()
-				for _, command := range []string{"publish", "spublish", "subscribe", "ssubscribe"} {
-					if n := countDenials(log, command); n > 1 {
-						t.Errorf("%s: got %d denials, want at most 1: %s", command, n, log)
-					}
+			readLogs := func() (logs string) {
+				for _, node := range z.Nodes.Nodes {
+					logs += node.Do(z.Ctx(), "ACL", "LOG").String()
+				}
+				return logs
+			}
+			// A slow probe is followed by others, and each begins with a denial of its own.
+			logs, probes := readLogs(), countDenials(readLogs(), "pubsub|shardnumsub")
+			for _, command := range []string{"publish", "spublish", "subscribe", "ssubscribe"} {
+				if n := countDenials(logs, command); n > probes {
+					t.Errorf("%s: got %d denials, want at most %d: %s", command, n, probes, logs)
 				}
 			}
 		})
