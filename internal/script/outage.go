@@ -14,7 +14,7 @@ import (
 //
 // Spacing out the dials would delay the recovery, because a new dial notices it first. So each
 // call still dials, but outside the pool, where the end of its search cancels the dial. With
-// TLS, go-redis's own dialer ignores that, but the dial then ends after one DialTimeout.
+// TLS, the dialer of go-redis 9.22 ignores that, but the dial then ends after one DialTimeout.
 //
 // That only delays a call that has sent nothing, so exclusion does not depend on it. If the
 // server is merely slow, it costs the test one more handshake.
