@@ -83,6 +83,19 @@ func (a *acquisition) outwaitsRival(result outcome) bool {
 	return group.Sleep(a.Wait, a.replyLimit(highestLatency(a.Claims)))
 }
 
+// rejoinWaiters returns the outcome of an attempt, with the member at which others wait as its
+// blocker if a stall has led the call elsewhere. All calls of that time find the stalled member
+// busy afterward. In a second queue there, they and the others would spoil each other's turns.
+func (a *acquisition) rejoinWaiters(result outcome) outcome {
+	if a.outOfOrder && result.kind == memberBusy {
+		a.outOfOrder = false
+		if m := a.whereOthersWait(); m != nil && m.isMissing() {
+			return busyAt(m)
+		}
+	}
+	return result
+}
+
 // awaitedServers records since when the multi locks of one client have been waiting for each
 // server. An entry remains after its call has given up, so calls with short deadlines also
 // reveal a stall. It is void once the server has replied to any later request.

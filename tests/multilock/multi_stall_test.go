@@ -213,6 +213,34 @@ func TestNewMultiLocksLeaveAHealthyMemberAloneDuringAStall(t *testing.T) {
 	}
 }
 
+// Callers are waiting for the first member when a stall leads new ones to the second. If those
+// queued there afterward, each queue's turn would find the other member busy.
+func TestCallsRejoinTheOtherWaitersAfterAStall(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		load := groups.NewLoad(t, 2, ms)
+		defer load.Stop()
+		own, others := load.NewProcess(), load.NewProcess()
+		f := &stallFixture{Load: load, lock: own[0].MultiLock(own.Everywhere("item")...)}
+		groups.MustUnlock(t, groups.MustLock(t, f.lock))
+		held := groups.MustLock(t, others[0].MultiLock(others.Everywhere("item")...))
+		f.start(1)
+		time.Sleep(20 * ms)
+		groups.WantErr(t, "Pause", load.Servers[1].Pause(), nil)
+		load.Callers.Go(func() { _ = own[0].MultiLock(own.Everywhere("other")...).Do(load.Ctx, load.Work(ms, "other")) })
+		time.Sleep(120 * ms)
+		f.start(5)
+		time.Sleep(20 * ms)
+		groups.WantErr(t, "Resume", load.Servers[1].Resume(), nil)
+		time.Sleep(50 * ms)
+		if got, err := load.Servers[1].Do(load.Ctx, "PUBSUB", "CHANNELS", "*item*").StringSlice(); err != nil || len(got) > 0 {
+			t.Errorf("subscriptions on the second server: got %q, %v, want none", got, err)
+		}
+		groups.MustUnlock(t, held)
+		f.finish()
+	})
+}
+
 // Callers have recently waited for the healthy member, so new calls would normally join them.
 func TestNewMultiLocksDoNotQueueAtAHealthyMemberDuringAStall(t *testing.T) {
 	t.Parallel()
