@@ -19,7 +19,7 @@ var stalls = []Mutation{
 	mutate("stall: members are not confirmed after the pause", "TestAMemberThatIsDeletedDuringThePauseDoesNotCount",
 		"multilock/stall.go", "a.kept = false, true", "a.kept = false, false"),
 	mutate("stall: the waiters stay split afterward", "TestCallsRejoinTheOtherWaitersAfterAStall",
-		"multilock/acquisition.go", "a.rejoinWaiters(a.attempt())", "a.attempt()"),
+		"multilock/acquisition.go", "a.rejoinWaiters(found)", "found"),
 	mutate("stall: a distant server counts as stalled", "TestAMultiLockDoesNotMistakeSlowServersForStalledOnes",
 		"multilock/stall.go", "3*latency", "0*latency"),
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -238,6 +239,29 @@ func TestCallsRejoinTheOtherWaitersAfterAStall(t *testing.T) {
 		}
 		groups.MustUnlock(t, held)
 		f.finish()
+	})
+}
+
+// Others have recently waited for the first member, which is free again. The wait ends before the
+// late reply about the second.
+func TestTheErrorAfterALateReplyNamesTheBusyMember(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		load := groups.NewLoad(t, 2, ms)
+		defer load.Stop()
+		own, others := load.NewProcess(), load.NewProcess()
+		lock := own[0].MultiLock(own[0].RLock("free"), own[1].RLock("taken"))
+		groups.MustUnlock(t, groups.MustLock(t, lock))
+		for range 2 {
+			load.Callers.Go(func() { _ = own[0].RLock("free").Do(load.Ctx, load.Work(10*ms, "free")) })
+		}
+		load.Callers.Wait()
+		groups.MustLock(t, others[1].RLock("taken"))
+		groups.WantErr(t, "Pause", load.Servers[1].Pause(), nil)
+		time.AfterFunc(150*ms, func() { _ = load.Servers[1].Resume() })
+		if _, err := lock.TryLock(load.Ctx, 120*ms, 0); !strings.Contains(fmt.Sprint(err), `member "taken"`) {
+			t.Errorf("got %v, want an error that names the second member", err)
+		}
 	})
 }
 
