@@ -13,8 +13,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/groups"
 )
 
-// Most calls wait for more than 300 ms. Ten accounts allow 50 transfers a second.
+// Most calls wait for more than 300 ms. Ten accounts allow 50 transfers a second. The rate varies
+// by chance for seconds at a time, so the test needs a long sample.
 func TestMultiLocksKeepTheirThroughputAtAPeak(t *testing.T) {
+	redistest.Heavy(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
@@ -31,7 +33,7 @@ func TestMultiLocksKeepTheirThroughputAtAPeak(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		if got := f.Measure(8*time.Second, loops); got.PerSecond < 31 {
+		if got := f.Measure(24*time.Second, loops); got.PerSecond < 31 {
 			t.Errorf("got %.0f transfers a second, want at least 31", got.PerSecond)
 		}
 	})
