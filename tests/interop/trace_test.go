@@ -225,9 +225,9 @@ var tracedCommands = strings.Fields("HSET HINCRBY PEXPIRE DEL SET RPUSH LPUSH LP
 // holdfast also deletes a nonexistent field, to check that the server accepts writes.
 var afterEffectiveHDEL = regexp.MustCompile(`(?i)^lua "(s?publish|del|hlen|pexpire)"`)
 
-// verification matches a renewal of 1 ms for a reader or a semaphore, whose writes change
-// nothing. The first failover probe sends one, at a time that depends on the machine.
-var verification = regexp.MustCompile(`^"evalsha" "\w+" "2" "[^"]*" "[^"]*" "1" .*"(rwlock\.read_renew|semaphore\.acquire|permits\.acquire)"$`)
+// renewal matches a renewal for a reader or a semaphore, and captures its lease. The first failover
+// probe sends one for the remainder of the lease, at a time that depends on the machine.
+var renewal = regexp.MustCompile(`^"evalsha" "\w+" "2" "[^"]*" "[^"]*" "(\d+)" .*"(rwlock\.read_renew|semaphore\.acquire|permits\.acquire)"$`)
 
 // isProbe reports whether a write by holdfast changes nothing. Scripts use such writes to
 // learn whether something exists, or whether Redis accepts writes.
@@ -261,7 +261,8 @@ func (tr *trace) effects() []string {
 	verifying := false
 	for i, line := range lines[tr.seen:] {
 		if !strings.HasPrefix(line, "lua ") {
-			verifying = verification.MatchString(line)
+			match := renewal.FindStringSubmatch(line)
+			verifying = match != nil && !slices.Contains(traceLeases, match[1])
 		}
 		if verifying || !strings.Contains(line, tr.name) || strings.Contains(line, "holdfast_freed") { // that channel may be on another node
 			continue
