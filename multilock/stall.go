@@ -85,7 +85,7 @@ func (a *acquisition) outwaitsRival(result outcome) bool {
 
 // rejoinWaiters returns the outcome of an attempt, with the member at which others wait as its
 // blocker if a stall has led the call elsewhere. All calls of that time find the stalled member
-// busy afterward. In a second queue there, they and the others would spoil each other's turns.
+// busy afterward. If they queued there, a turn in either queue would find the other member busy.
 func (a *acquisition) rejoinWaiters(result outcome) outcome {
 	if a.outOfOrder && result.kind == memberBusy {
 		a.outOfOrder = false
