@@ -187,7 +187,7 @@ func SplitReply(reply script.Reply) (inner script.Reply, status Status) {
 	inner = script.Reply{Values: reply.Values[:n]}
 	v, err := script.Reply{Values: reply.Values[n:]}.Ints(statusLen)
 	if err != nil {
-		return inner, Status{Err: fmt.Errorf("%v", reply.Values[n+1])}
+		return inner, Status{Err: script.ExplainRestriction(fmt.Errorf("%v", reply.Values[n+1]))}
 	}
 	return inner, Status{
 		Position: Position(v[0]), Length: int(v[1]), Resting: v[2] == 1, Due: time.Duration(v[3]) * time.Millisecond,
