@@ -170,7 +170,7 @@ func (p *poller) ping(channel string) (err error) {
 			return err
 		}
 	}
-	if err := node.Ping(ctx).Err(); !hasPrefix(err, "NOPERM") {
+	if err := script.Send(ctx, node, redis.NewStatusCmd(ctx, "ping")); !hasPrefix(err, "NOPERM") {
 		return err
 	}
 	return nil

@@ -39,6 +39,8 @@ type Engine struct {
 	bound      advisory.Bound
 	typeStates sync.Map // see StateOf
 
+	deniesOwners atomic.Bool // see Lock.SightOwner
+
 	defaultMaxHold   time.Duration
 	detectsDeadlocks bool
 	callSites        callsite.Recorder

@@ -2,7 +2,11 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A Sighting identifies the hold that a lock had when it was read, by its owner or by the
@@ -25,6 +29,43 @@ func (l *Lock) SightLease(ctx context.Context) (Sighting, error) {
 		s.earliest, s.latest = sent.Add(ttl), time.Now().Add(ttl)
 	}
 	return s, err
+}
+
+// ErrOwnerDenied means that the ACL does not permit reading a lock's owner.
+var ErrOwnerDenied = errors.New("holdfast: the ACL does not permit reading a lock's owner")
+
+// SightOwner identifies the lock's hold by its owner. It returns the errors of [Lock.Owner],
+// or ErrOwnerDenied. Waiters call it often, so after one denial the client sends no more reads.
+func (l *Lock) SightOwner(ctx context.Context) (Sighting, error) {
+	if l.engine.deniesOwners.Load() {
+		return Sighting{}, ErrOwnerDenied
+	}
+	owner, err := l.Owner(ctx)
+	if script.IsPermissionDenied(err) {
+		l.engine.deniesOwners.Store(true)
+		err = ErrOwnerDenied
+	}
+	return Sighting{Held: err == nil, Owner: owner}, err
+}
+
+// SightOwners is SightOwner for locks that can share a call. It returns the owners of those
+// that are held exclusively.
+func SightOwners(ctx context.Context, locks ...*Lock) (map[*Lock]string, error) {
+	denied := &locks[0].engine.deniesOwners
+	if denied.Load() {
+		return nil, ErrOwnerDenied
+	}
+	targets, err := HoldersOf(ctx, locks...)
+	owners := map[*Lock]string{}
+	for _, target := range targets {
+		switch {
+		case !target.AnyOwner:
+			owners[target.Lock] = target.Owner
+		case target.Lock.resource.Sharing != holding.Shared:
+			denied.Store(true)
+		}
+	}
+	return owners, err
 }
 
 // HasLease reports whether s has the end of a lease.

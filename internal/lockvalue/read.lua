@@ -6,8 +6,9 @@
 --          {0, 0}                     free, or held only by readers
 local lock = KEYS[1]
 -- No-op write: fails on a replica. Any other failure, such as a full disk, does not
--- prevent reading.
-local written = redis.pcall('HDEL', lock, '')
+-- prevent reading. From Redis 7.0, checking the permission keeps a denial out of the ACL log.
+local mayWrite = not redis.acl_check_cmd or select(2, pcall(redis.acl_check_cmd, 'HDEL', lock, '')) ~= false
+local written = mayWrite and redis.pcall('HDEL', lock, '')
 if type(written) == 'table' and string.find(written.err, 'READONLY ', 1, true) then return written end
 local ttl = redis.call('PTTL', lock)
 if ttl == -2 then return {0, 0} end

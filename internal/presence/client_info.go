@@ -205,7 +205,7 @@ func (r *clientInfo) send(lua *redis.Script, seq int64, fields []any) bool {
 	go func() { // bounded by the Redis client's own timeouts
 		args := append([]any{r.ttl()}, fields...)
 		err := script.Recovered(func() error {
-			return lua.Run(r.client.Backend.Sender.BackgroundContext, r.client.Backend.Redis, []string{r.key}, args...).Err()
+			return script.RunLua(r.client.Backend.Sender.BackgroundContext, r.client.Backend.Redis, lua, []string{r.key}, args...).Err()
 		})
 		script.ReloadSlotsAfter(r.client.Backend.Sender.BackgroundContext, r.client.Backend.Redis, err)
 		r.mu.Lock()

@@ -79,7 +79,7 @@ var (
 func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	ctx := context.Background()
 	if h.Lock.Fair {
-		return queueLength.Run(ctx, l.client.Backend.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
+		return script.RunLua(ctx, l.client.Backend.Redis, queueLength, []string{h.Key, keys.Queue(h.Key)}).Int64()
 	}
 	channel, observers := h.Lock.Driver.Channel(h.Key, ""), keys.ObserverChannel(h.Key)
 	var subscribers map[string]int64
@@ -89,11 +89,13 @@ func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 			subscribers, err = node.PubSubShardNumSub(ctx, channel, observers).Result()
 		}
 	} else {
-		subscribers, err = l.client.Backend.Redis.PubSubNumSub(ctx, channel, observers).Result()
+		cmd := redis.NewMapStringIntCmd(ctx, "pubsub", "numsub", channel, observers)
+		err = script.Send(ctx, l.client.Backend.Redis, cmd)
+		subscribers = cmd.Val()
 	}
 	var queued int64
 	if subscribers[channel] > 0 { // the head of a queue is subscribed
-		queued, _ = advisoryLength.Run(ctx, l.client.Backend.Redis, []string{h.Key, keys.AdvisoryQueue(h.Key)}).Int64()
+		queued, _ = script.RunLua(ctx, l.client.Backend.Redis, advisoryLength, []string{h.Key, keys.AdvisoryQueue(h.Key)}).Int64()
 	}
 	return max(int64(h.Waiters), subscribers[channel]-subscribers[observers], queued), err
 }

@@ -37,7 +37,7 @@ func (r Reader) runAll(ctx context.Context, lua *redis.Script, runs []scriptRun)
 			replies[i] = replies[i-1]
 			continue
 		}
-		replies[i] = lua.Run(ctx, r.Redis, run.keys, run.args...)
+		replies[i] = script.RunLua(ctx, r.Redis, lua, run.keys, run.args...)
 		script.ReloadSlotsAfter(ctx, r.Redis, replies[i].Err())
 	}
 	return replies

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/locking"
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // This file reads a member's holder for the supervisors of one client. They share recent
@@ -94,20 +92,10 @@ func (all *latestReads) remove(name string, r *read) {
 	}
 }
 
-// An aclState saves one client's probes the round trip of a read that Redis refuses.
-type aclState struct{ deniesOwners atomic.Bool }
-
 // readHolder identifies the member's hold by its owner or, if the ACL does not permit reading
 // that, by its lease.
 func (m *Member) readHolder(ctx context.Context) (h engine.Sighting, err error) {
-	acl := engine.StateOf[aclState](m.Claim.Lock.Engine())
-	denied := acl.deniesOwners.Load()
-	if !denied {
-		h.Owner, err = m.Claim.Lock.Owner(ctx)
-		h.Held = err == nil
-	}
-	if denied || script.IsPermissionDenied(err) {
-		acl.deniesOwners.Store(true)
+	if h, err = m.Claim.Lock.SightOwner(ctx); errors.Is(err, engine.ErrOwnerDenied) {
 		h, err = m.Claim.Lock.SightLease(ctx)
 	}
 	if errors.Is(err, locking.ErrNotHeld) {

@@ -252,3 +252,26 @@ func wantNoKeys(z *fixture.Env, when string, server *redistest.Server) {
 		z.Errorf("%s: got keys %q, want none", when, keys)
 	}
 }
+
+// From version 9.24, go-redis has its own table of commands.
+func TestCheckWarnsIfAClientThatReadsFromReplicasMayNotSendCOMMAND(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
+		z, node := &fixture.Env{T: t}, redistest.StartClusterNode(t)
+		for _, rule := range []string{"+command", "-command"} {
+			fixture.SetUser(t, []*redistest.Server{node}, append(fixture.CompleteACL(t), rule))
+			rdb := dialReplicaReader(node)
+			t.Cleanup(func() { _ = rdb.Close() })
+			var log fixture.Log
+			c := z.NewClient(rdb, withShopPrefix, holdfast.WithLogger(log.Logger()))
+			takeRefusals(t, node)
+			z.MustUnlock(z.MustLock(c.RLock("orders")))
+			isRefused := takeRefusals(t, node)["command"] > 0
+			z.WantError("Check", c.Check(z.Ctx()), nil)
+			if warned := strings.Contains(log.Text(t), "COMMAND"); warned != isRefused {
+				t.Errorf("with %s: got a warning: %v, want %v; the log is %s", rule, warned, isRefused, log.Text(t))
+			}
+		}
+	})
+}

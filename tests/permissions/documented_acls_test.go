@@ -263,3 +263,17 @@ func TestDocumentedDefaultUserSurvivesARestart(t *testing.T) {
 	redistest.Eventually(t, fixture.Timeout, "the data is loaded", func() bool { return rdb.DBSize(z.Ctx()).Err() == nil })
 	acquireAll(holdfast.ErrNotAcquired)
 }
+
+// The checklist's ACL has every rule of docs/security.md, and otherwise only optional commands
+// that docs/internals/redis-operators.md explains.
+func TestTheCompleteACLCombinesAllDocumentedRules(t *testing.T) {
+	t.Parallel()
+	want := []string{"+command", "+readonly", "+pubsub|numsub", "+persist", "+hrandfield"}
+	for n := fixture.ServerACL; n <= fixture.FailoverACL; n++ {
+		want = append(want, fixture.DocumentedACL(t, n)...)
+	}
+	slices.Sort(want)
+	if got, want := slices.Sorted(slices.Values(fixture.CompleteACL(t))), slices.Compact(want); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

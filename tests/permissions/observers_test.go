@@ -43,14 +43,20 @@ func TestTheDocumentedACLForObserversIsSufficientAndMinimal(t *testing.T) {
 	})
 }
 
+// clusterObserverACL returns the observer's ACL with the documented changes for write locks and
+// for a cluster.
+func clusterObserverACL(t *testing.T) []string {
+	return append(fixture.DocumentedACLOf(t, "observer", 1),
+		"&redisson_rwlock:{shop:*", "&redisson_rwlock:shop:*", "-subscribe", "-unsubscribe",
+		"+ssubscribe", "+sunsubscribe", "+cluster|slots", "+pubsub|shardnumsub", "+asking")
+}
+
 func TestTheDocumentedACLForObserversIsSufficientForAWriteLockOnACluster(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		redistest.NeedRedis(t, 7, 0, "no sharded channels")
 		z, node := &fixture.Env{T: t}, redistest.StartClusterNode(t)
-		fixture.SetUser(t, []*redistest.Server{node}, append(fixture.DocumentedACLOf(t, "observer", 1),
-			"&redisson_rwlock:{shop:*", "&redisson_rwlock:shop:*", "-subscribe", "-unsubscribe",
-			"+ssubscribe", "+sunsubscribe", "+cluster|slots", "+pubsub|shardnumsub", "+asking"))
+		fixture.SetUser(t, []*redistest.Server{node}, clusterObserverACL(t))
 		rdb := dialCluster(node.Addr())()
 		t.Cleanup(func() { _ = rdb.Close() })
 		o := locktest.Observe(t, z.NewClient(rdb).ReadWriteLock("shop:orders").WriteLock())
