@@ -16,9 +16,11 @@ import (
 //   - If the reply is lost, the rollback repeats the move while the delay lasts, and releases
 //     the owner afterwards. A duplicate finds the placeholder and changes nothing.
 //   - A renewal that is still in flight does not find the owner, so it cannot raise the TTL.
-//   - If the process is paused or killed, or its client is closed, the placeholder expires.
+//   - If the process is paused or killed, the placeholder expires.
 //   - Otherwise the client releases the placeholder when the delay ends. Its ID is never used
 //     again, so that release cannot affect a later holder, however late it is.
+//   - Close waits for that release unless the delay is long. An expiry would also delete data
+//     that the application has meanwhile stored under the lock's name.
 //   - Redisson sees an ordinary owner. Its waiters need the notification of that release,
 //     because the move wakes only one of them in each process.
 //
@@ -30,6 +32,8 @@ const (
 	placeholderMargin = 10 * time.Millisecond
 	// placeholderRetries is how long a failed release of the placeholder is repeated.
 	placeholderRetries = 100 * time.Millisecond
+	// maxAwaitedDelay is the longest delay for whose end Close waits.
+	maxAwaitedDelay = time.Second
 )
 
 // DelayRelease implements WorkHold.
@@ -52,6 +56,7 @@ func (h *Hold) DelayRelease(delay time.Duration) {
 type delayTimer struct {
 	placeholder *Owner
 	entry       watchdog.Entry
+	delaysClose bool
 }
 
 // scheduleDelayEnd starts the delayTimer once Redis has confirmed the move. o.mu must be held.
@@ -59,8 +64,16 @@ func (o *Owner) scheduleDelayEnd() {
 	t := &delayTimer{placeholder: &Owner{
 		Resource: o.Resource, backend: o.backend, ID: o.minHold.placeholderID, lease: placeholderRetries,
 	}}
+	if t.delaysClose = time.Until(o.minHold.until) <= maxAwaitedDelay; t.delaysClose {
+		o.backend.Background.Add()
+	}
 	watchdog.ScheduleTimer(o.backend.Watchdog, &t.entry, t, o.minHold.until)
 }
 
 // Fire implements watchdog.Timer.
-func (t *delayTimer) Fire() { t.placeholder.StartRollback() }
+func (t *delayTimer) Fire() {
+	t.placeholder.StartRollback()
+	if t.delaysClose {
+		t.placeholder.backend.Background.Remove()
+	}
+}

@@ -2,6 +2,8 @@ package mutations
 
 // Bugs in the lock delay, in detached work and in the turns of reentrant goroutines.
 var work = []Mutation{
+	mutate("lock delay: Close abandons the placeholder", "TestDataThatIsStoredDuringTheLockDelayOutlivesClose",
+		"internal/holding/lockdelay.go", "<= maxAwaitedDelay", "<= 0*maxAwaitedDelay"),
 	mutate("lock delay: none after a driver's own error", "TestInterruptedWorkKeepsTheLockForTheDelay",
 		"internal/engine/do.go", "case !limit.interrupted(held, result):", "case !errors.Is(result, context.Canceled):"),
 	mutate("lock delay: a deadline counts only after its timer", "TestOnlyInterruptedWorkHasADelay/a_connection",

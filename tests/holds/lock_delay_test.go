@@ -125,6 +125,25 @@ func TestTheDelayEndsOnTimeIfTheProcessExits(t *testing.T) {
 	}
 }
 
+func TestCloseAwaitsTheEndOfOnlyAShortDelay(t *testing.T) {
+	t.Parallel()
+	for delay, want := range map[time.Duration]time.Duration{lockDelay: lockDelay, time.Minute: 0} {
+		redistest.RunVirtual(t, delay.String(), func(t *testing.T) {
+			var log fixture.Log
+			z := fixture.New(t, holdfast.WithLogger(log.Logger()))
+			_ = z.Lock.Do(z.Ctx(), func(context.Context) error { return context.Canceled }, holdfast.WithLockDelay(delay))
+			start := time.Now()
+			z.WantError("Close", z.Client.Close(), nil)
+			if took := time.Since(start); took < want-expiry || took > want+expiry {
+				t.Errorf("Close took %v, want %v", took, want)
+			}
+			if text := log.Text(t); text != "" {
+				t.Errorf("got the log %s, want none", text)
+			}
+		})
+	}
+}
+
 func TestWorkThatCloseInterruptsHasTheDelay(t *testing.T) {
 	forEachExclusiveLock(t, func(z *fixture.Env) {
 		if strings.Contains(z.Name(), "quorum") {

@@ -311,3 +311,14 @@ func TestDataOutlivesTheLockDelay(t *testing.T) {
 		z.wantData(user, 0)
 	})
 }
+
+// A job records its failure after Do has returned, and exits.
+func TestDataThatIsStoredDuringTheLockDelayOutlivesClose(t *testing.T) {
+	forEachKind(t, func(z env) {
+		_ = z.Lock.Do(z.Ctx(), func(context.Context) error { return context.DeadlineExceeded })
+		z.store(user, 0)
+		z.WantError("Close", z.Client.Close(), nil)
+		time.Sleep(2 * time.Second)
+		z.wantData(user, 0)
+	})
+}
