@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 // outputs is what each example prints.
 var outputs = map[string]string{
 	"quickstart": "total: 10\n",
-	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, another call of this client holds the lock, acquired at trylock/main.go:26; only if this call is nested in that one, pass the hold's context
+	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, another call of this client holds the lock, acquired at trylock/main.go:26; this is normal for concurrent calls, but a nested call must use the hold's context
 acquired after the first lease expired
 first hold: unlock "lock:example:trylock": holdfast: hold lost: its fixed lease of 3s expired
 `,

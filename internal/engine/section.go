@@ -13,7 +13,7 @@ import (
 // holding.Section.
 
 // sectionBusy is the cause in the error of a call whose wait ended behind such a goroutine.
-const sectionBusy = "another reentrant call has its turn or its lock delay; only if this call is nested in that one, pass that hold's context"
+const sectionBusy = "another reentrant call has its turn or its lock delay; this is normal for concurrent calls, but a nested call must use that hold's context"
 
 // reenterInTurn is reenter for a call that first waits until o's other reentrant holds have
 // ended, except for those in which it is nested.

@@ -40,7 +40,7 @@ func TestWaitingForTheClientsOwnHoldSaysSo(t *testing.T) {
 		}
 		time.Sleep(time.Second) // lets the last member of a quorum join
 		want := fmt.Sprintf("another call of this client holds the lock, acquired at telemetry/own_lock_test.go:%d; "+
-			"only if this call is nested in that one, pass the hold's context", line+1)
+			"this is normal for concurrent calls, but a nested call must use the hold's context", line+1)
 		for _, got := range busyErrors(s.T, s.Lock) {
 			if !strings.Contains(got, want) || strings.Contains(got, "another owner") {
 				s.Errorf("got %q, want %q", got, want)
@@ -67,8 +67,8 @@ func TestTheAdviceForAnOwnHoldFitsTheLock(t *testing.T) {
 			held, wanted holdfast.Lock
 			want         string
 		}{
-			{rw.WriteLock(), rw.WriteLock(), "only if this call is nested in that one, pass the hold's context"},
-			{rw.WriteLock(), rw.ReadLock(), "only if this call is nested in that one, pass the hold's context"},
+			{rw.WriteLock(), rw.WriteLock(), "this is normal for concurrent calls, but a nested call must use the hold's context"},
+			{rw.WriteLock(), rw.ReadLock(), "this is normal for concurrent calls, but a nested call must use the hold's context"},
 			{rw.ReadLock(), rw.WriteLock(), "it must be unlocked first, because even the hold's context cannot upgrade it"},
 			{once, once, "the lock is not reentrant"},
 		} {
