@@ -1,5 +1,6 @@
 // Fencing: a table that rejects writes from a process that has lost its lock without
-// noticing. Each process repeatedly adds 1 to a balance in a shared SQLite database.
+// noticing. Each process repeatedly deposits into an account in a shared SQLite database,
+// and transfers the money to another one.
 //
 // This module needs Go 1.26 and a Redis server. From the repository root, run:
 //
@@ -20,6 +21,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/examples/adapters/database"
 )
 
 func main() {
@@ -31,7 +33,7 @@ func main() {
 	}
 	rdb := redis.NewClient(options)
 	defer rdb.Close()
-	client, err := holdfast.New(rdb)
+	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -42,48 +44,91 @@ func main() {
 	}
 	defer db.Close()
 
-	account := client.FencedLock("lock:example:account", holdfast.WithRenewedLease(time.Second))
-	for ctx.Err() == nil {
-		if err := account.Do(ctx, func(ctx context.Context) error { return deposit(ctx, db) }); err != nil {
+	for n := 1; ctx.Err() == nil; n++ {
+		err := deposit(ctx, client, db, "checking")
+		if err == nil && n%10 == 0 {
+			err = transfer(ctx, client, db, "checking", "savings", 10)
+		}
+		if err != nil {
 			log.Print(err)
 		}
 	}
 }
 
+const schema = `
+	CREATE TABLE IF NOT EXISTS accounts (
+		id TEXT PRIMARY KEY,
+		balance BIGINT NOT NULL DEFAULT 0,
+		token BIGINT NOT NULL DEFAULT 0
+	);
+	INSERT INTO accounts (id) VALUES ('checking'), ('savings') ON CONFLICT DO NOTHING`
+
 func open(ctx context.Context, path string) (*sql.DB, error) {
 	db, err := sql.Open("sqlite", path+"?_pragma=busy_timeout(10000)")
 	if err == nil {
-		_, err = db.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS accounts (id INTEGER PRIMARY KEY, balance INTEGER, token INTEGER);
-			INSERT INTO accounts VALUES (1, 0, 0) ON CONFLICT DO NOTHING`)
+		_, err = db.ExecContext(ctx, schema)
 	}
 	return db, err
 }
 
-func deposit(ctx context.Context, db *sql.DB) error {
-	balance, err := read(ctx, db)
+// deposit adds 1 to an account, without a transaction.
+func deposit(ctx context.Context, client *holdfast.Client, db *sql.DB, id string) error {
+	account := client.FencedLock("lock:accounts:" + id)
+	return account.Do(ctx, func(ctx context.Context) error {
+		balance, err := read(ctx, db, account, id)
+		if err != nil {
+			return err
+		}
+		time.Sleep(10 * time.Millisecond) // a pause here may outlast the lease
+		// The token makes this write safe even after a loss, and an interruption would
+		// leave its outcome unknown.
+		if err := save(context.WithoutCancel(ctx), db, account, id, balance+1); err != nil {
+			return err
+		}
+		log.Print("balance ", balance+1)
+		return nil
+	}, holdfast.WithDetachedWork())
+}
+
+// transfer moves money between two accounts. It changes neither if a later holder has taken
+// over one of them.
+func transfer(ctx context.Context, client *holdfast.Client, db *sql.DB, from, to string, amount int) error {
+	source, target := client.FencedLock("lock:accounts:"+from), client.FencedLock("lock:accounts:"+to)
+	return database.InTransaction(ctx, client.MultiLock(source, target), db, func(ctx context.Context, tx *sql.Tx) error {
+		if err := add(ctx, tx, source, from, -amount); err != nil {
+			return err
+		}
+		return add(ctx, tx, target, to, amount)
+	})
+}
+
+// add changes the balance of an account whose lock is held.
+func add(ctx context.Context, tx *sql.Tx, account *holdfast.FencedLock, id string, amount int) error {
+	balance, err := read(ctx, tx, account, id)
 	if err != nil {
 		return err
 	}
-	time.Sleep(10 * time.Millisecond) // a pause here may outlast the lease
-	if err := save(ctx, db, balance+1); err != nil {
-		return err
-	}
-	log.Print("balance ", balance+1)
-	return nil
+	return save(ctx, tx, account, id, balance+amount)
+}
+
+// A querier is a *sql.DB or a *sql.Tx.
+type querier interface {
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
 var errStaleToken = errors.New("stale fencing token: a later holder has taken over")
 
 var errNoToken = errors.New("no fencing token in the context")
 
-// read atomically stores the token and returns the balance. From then on, the table
-// rejects writes from earlier holders.
-func read(ctx context.Context, db *sql.DB) (balance int, err error) {
-	token, ok := holdfast.FencingToken(ctx)
+// read atomically stores the token and returns the balance of an existing account. From then
+// on, the table rejects writes from earlier holders.
+func read(ctx context.Context, db querier, account *holdfast.FencedLock, id string) (balance int, err error) {
+	token, ok := account.Token(ctx)
 	if !ok {
 		return 0, errNoToken
 	}
-	err = db.QueryRowContext(ctx, `UPDATE accounts SET token = ? WHERE id = 1 AND token <= ? RETURNING balance`, token, token).Scan(&balance)
+	err = db.QueryRowContext(ctx, `UPDATE accounts SET token = ? WHERE id = ? AND token <= ? RETURNING balance`, token, id, token).Scan(&balance)
 	if errors.Is(err, sql.ErrNoRows) {
 		return 0, errStaleToken
 	}
@@ -91,12 +136,12 @@ func read(ctx context.Context, db *sql.DB) (balance int, err error) {
 }
 
 // save writes the balance, unless a later holder of the lock has read it.
-func save(ctx context.Context, db *sql.DB, balance int) error {
-	token, ok := holdfast.FencingToken(ctx)
+func save(ctx context.Context, db querier, account *holdfast.FencedLock, id string, balance int) error {
+	token, ok := account.Token(ctx)
 	if !ok {
 		return errNoToken
 	}
-	result, err := db.ExecContext(context.WithoutCancel(ctx), `UPDATE accounts SET balance = ? WHERE id = 1 AND token <= ?`, balance, token)
+	result, err := db.ExecContext(ctx, `UPDATE accounts SET balance = ? WHERE id = ? AND token <= ?`, balance, id, token)
 	if err != nil {
 		return err
 	}

@@ -20,22 +20,23 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// An expired holder's write is rejected after its successor has read, and again after the
-// successor has written. The successor's writes succeed, and a write without the lock
-// fails.
-func TestTheTableRefusesTheOlderToken(t *testing.T) {
-	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
-	defer rdb.Close()
+// newClient returns the clients of a new server.
+func newClient(t *testing.T) (*holdfast.Client, *redis.Client) {
+	rdb := redistest.Start(t).Client(t)
 	client, err := holdfast.New(rdb)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close()
-	db, err := open(t.Context(), filepath.Join(t.TempDir(), "accounts.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
+	t.Cleanup(func() { _ = client.Close() })
+	return client, rdb
+}
+
+// An expired holder's write is rejected after its successor has read, and again after the
+// successor has written. The successor's writes succeed, and a write without the lock
+// fails.
+func TestTheTableRefusesTheOlderToken(t *testing.T) {
+	client, _ := newClient(t)
+	db, _ := openAccounts(t, nil)
 	account := client.FencedLock("lock:account")
 	var holders []context.Context
 	for range 2 {
@@ -43,25 +44,25 @@ func TestTheTableRefusesTheOlderToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		holders = append(holders, hold.Context(t.Context()))
+		holders = append(holders, context.WithoutCancel(hold.Context(t.Context()))) // ignores its loss
 	}
-	if _, err := read(context.WithoutCancel(holders[1]), db); err != nil {
+	if _, err := read(holders[1], db, account, "checking"); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := save(holders[0], db, 1); !errors.Is(err, errStaleToken) {
+		if err := save(holders[0], db, account, "checking", 1); !errors.Is(err, errStaleToken) {
 			t.Errorf("the first holder: got %v, want %v", err, errStaleToken)
 		}
-		if err := save(holders[1], db, 2); err != nil {
+		if err := save(holders[1], db, account, "checking", 2); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := save(t.Context(), db, 3); err == nil {
+	if err := save(t.Context(), db, account, "checking", 3); err == nil {
 		t.Error("save without the lock: got nil, want an error")
 	}
 }
 
-// No deposit is lost when three processes are paused at random for longer than the lease.
+// No money is lost when three processes are paused at random for longer than the lease.
 func TestNoDepositIsLost(t *testing.T) {
 	dir := t.TempDir()
 	path, program := filepath.Join(dir, "accounts.db"), filepath.Join(dir, "fencing")
@@ -112,7 +113,7 @@ func TestNoDepositIsLost(t *testing.T) {
 	}
 	defer db.Close()
 	var balance int64
-	if err := db.QueryRow(`SELECT balance FROM accounts`).Scan(&balance); err != nil || balance != deposits.Load() || balance < 20 {
+	if err := db.QueryRow(`SELECT SUM(balance) FROM accounts`).Scan(&balance); err != nil || balance != deposits.Load() || balance < 20 {
 		t.Errorf("got a balance of %d (%v) after %d deposits, want the same, and more than 20", balance, err, deposits.Load())
 	}
 }
