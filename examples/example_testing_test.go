@@ -16,43 +16,21 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// This file contains the code that docs/testing.md quotes or links to.
+// This file contains the code that docs/testing.md describes or links to. The tests that it
+// quotes are in http-handler.
 
-// pay is the code under test in docs/testing.md.
-func pay(ctx context.Context, order holdfast.Lock, debit func(context.Context) error) error {
-	return order.Do(ctx, debit, holdfast.WithWait(0))
+func doOnce(ctx context.Context, lock holdfast.Lock, work func(context.Context) error) error {
+	return lock.Do(ctx, work, holdfast.WithWait(0))
 }
 
 func succeed(context.Context) error { return nil }
 
-func TestPayWhileBusy(t *testing.T) {
-	client := holdfasttest.NewClient(t)
-	order := client.RLock("lock:orders:42")
-
-	holdfasttest.Busy(t, order)
-	if err := pay(t.Context(), order, succeed); !errors.Is(err, holdfast.ErrNotAcquired) {
-		t.Errorf("got %v, want ErrNotAcquired", err)
-	}
-}
-
-func TestPayLosesItsLock(t *testing.T) {
-	order := holdfasttest.NewClient(t).RLock("lock:orders:42")
-
-	err := pay(t.Context(), order, func(ctx context.Context) error {
-		holdfasttest.Lose(t, order)
-		return ctx.Err() // already canceled
-	})
-	if !errors.Is(err, holdfast.ErrLost) {
-		t.Errorf("got %v, want ErrLost", err)
-	}
-}
-
-func TestPayWhileUnavailable(t *testing.T) {
+func TestASingleAttemptFailsWhileRedisIsDown(t *testing.T) {
 	client := holdfasttest.NewClient(t)
 	order := client.RLock("lock:orders:42")
 
 	holdfasttest.Down(t, client)
-	if err := pay(t.Context(), order, succeed); !errors.Is(err, holdfast.ErrUnavailable) {
+	if err := doOnce(t.Context(), order, succeed); !errors.Is(err, holdfast.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}
 }
@@ -91,11 +69,11 @@ func (l *countingLock) Do(ctx context.Context, fn func(context.Context) error, o
 func TestADecoratorIsALockButNotAMember(t *testing.T) {
 	client := holdfasttest.NewClient(t)
 	order := &countingLock{baseLock: client.RLock("lock:orders:42")}
-	if err := pay(t.Context(), order, succeed); err != nil || order.calls.Load() != 1 {
+	if err := doOnce(t.Context(), order, succeed); err != nil || order.calls.Load() != 1 {
 		t.Errorf("got %v and %d calls, want nil and 1", err, order.calls.Load())
 	}
 	const want = "members must be locks created by holdfast"
-	if err := pay(t.Context(), client.MultiLock(order), succeed); err == nil || !strings.Contains(err.Error(), want) {
+	if err := doOnce(t.Context(), client.MultiLock(order), succeed); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a multi lock of a decorator: got %v, want %q", err, want)
 	}
 }
@@ -119,7 +97,7 @@ func TestPlainMiniredisHasSeparateClocks(t *testing.T) {
 
 	server.FastForward(2 * time.Hour)
 	wantError(t, "first hold", first.Err(), nil)
-	wantError(t, "second hold", pay(ctx, order, succeed), nil)
+	wantError(t, "second hold", doOnce(ctx, order, succeed), nil)
 	wantError(t, "first Unlock", first.Unlock(ctx), holdfast.ErrLost)
 
 	wantError(t, "permit after FastForward", limiter.TryAcquire(ctx, 1, 0), holdfast.ErrNotAcquired)

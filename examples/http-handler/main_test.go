@@ -34,14 +34,31 @@ func TestPayInvitesARetryOnlyIfTheChargeDidNotStart(t *testing.T) {
 	})
 }
 
+// docs/testing.md quotes this test and the next.
 func TestPayReportsABusyOrderAsAConflict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client := holdfasttest.NewClient(t)
-		holdfasttest.Busy(t, client.RLock("lock:order"))
-		if got := status(t.Context(), client, func(context.Context) error { return nil }); got != 409 {
-			t.Errorf("got status %d, want 409", got)
+	synctest.Test(t, func(t *testing.T) { // skips the wait
+		order := holdfasttest.NewClient(t).RLock("lock:orders:42")
+		holdfasttest.Busy(t, order)
+
+		w := httptest.NewRecorder()
+		pay(w, httptest.NewRequest("POST", "/", nil), order, func(context.Context) error { return nil })
+		if w.Code != http.StatusConflict {
+			t.Errorf("got status %d, want 409", w.Code)
 		}
 	})
+}
+
+func TestPayReportsALostLockAsAFailure(t *testing.T) {
+	order := holdfasttest.NewClient(t).RLock("lock:orders:42")
+
+	w := httptest.NewRecorder()
+	pay(w, httptest.NewRequest("POST", "/", nil), order, func(ctx context.Context) error {
+		holdfasttest.Lose(t, order)
+		return ctx.Err() // already canceled
+	})
+	if w.Code != http.StatusInternalServerError {
+		t.Errorf("got status %d, want 500", w.Code)
+	}
 }
 
 // A nested lock or a downstream call can fail with the errors of an acquire. The status
