@@ -25,7 +25,7 @@ func newWork(l locking.Named, fn func(context.Context) error, opts []AcquireOpti
 
 // WithDetachedWork makes the context of a call to Do limit only the wait. Once the function
 // has started, neither a cancellation nor a deadline of that context interrupts it, as in
-// Java. Use it for work that must finish even if its request is abandoned, such as a payment.
+// Java. Use it for work that writes data, such as a payment or a database transaction.
 //
 // The function's context keeps the values of the caller's. It is canceled if the lock is
 // lost or its client is closed, and likewise for every hold that the caller's context
@@ -38,7 +38,9 @@ func WithDetachedWork() AcquireOption {
 
 // WithLockDelay sets how long a lock stays taken after the function of Do was interrupted. A
 // database may still apply a write whose caller has stopped waiting, and the next holder must
-// not read before that. Choose more than the slowest write takes.
+// not read before that. Prefer [WithDetachedWork], which keeps the caller from interrupting
+// the write. If the work must stop when its caller gives up, choose a delay that is longer
+// than its slowest write.
 //
 // The function counts as interrupted if it returns a context's error, or if it fails or panics
 // after its own context is done. Do then still returns immediately. The delay ends on time

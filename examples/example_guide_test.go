@@ -29,7 +29,7 @@ func readmeTryLock(ctx context.Context, lock holdfast.Lock, work task) error {
 
 func updateOrder(ctx context.Context, client *holdfast.Client, id string, update task) error {
 	order := client.RLock("lock:orders:" + id)
-	return order.Do(ctx, update, holdfast.WithWait(2*time.Second))
+	return order.Do(ctx, update, holdfast.WithWait(2*time.Second), holdfast.WithDetachedWork())
 }
 
 func printInTurn(ctx context.Context, client *holdfast.Client, printJob task) error {
@@ -42,7 +42,7 @@ func transfer(ctx context.Context, client *holdfast.Client, from, to string, mov
 		client.RLock("lock:accounts:"+from),
 		client.RLock("lock:accounts:"+to),
 	)
-	return accounts.Do(ctx, moveMoney, holdfast.WithWait(5*time.Second))
+	return accounts.Do(ctx, moveMoney, holdfast.WithWait(5*time.Second), holdfast.WithDetachedWork())
 }
 
 func writeLedger(ctx context.Context, client *holdfast.Client, write func(context.Context, int64) error) error {
@@ -121,7 +121,7 @@ func retryFiveTimes(ctx context.Context, client *holdfast.Client, work task) err
 		return backoff.WithMaxRetries(backoff.NewExponentialBackOff(), 5)
 	}
 	report := client.RLock("lock:report", holdfast.WithPolling(fiveRetries))
-	return report.Do(ctx, work, holdfast.WithWait(time.Minute)) // also limits an outage
+	return report.Do(ctx, work, holdfast.WithWait(time.Minute)) // gives up after a minute if Redis is down
 }
 
 func newClientWithRetryPolicy(rdb redis.UniversalClient) (*holdfast.Client, error) {

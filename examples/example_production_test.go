@@ -4,15 +4,18 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"regexp"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel"
 
 	"github.com/holdfast-go/holdfast"
 )
 
 // This file contains the code quoted in docs/production.md. production_samples_test.go
-// runs it through a failover of real servers, and through a shutdown.
+// runs it on real servers: under an ACL, through a failover and through a shutdown.
 
 func dialCluster(nodes []string) redis.UniversalClient {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{
@@ -27,6 +30,19 @@ func dialSentinel(masterName string, sentinels []string) redis.UniversalClient {
 		SentinelAddrs: sentinels,  // all of them, such as "sentinel-0:26379"
 	})
 	return rdb
+}
+
+func newProductionClient(rdb redis.UniversalClient) (*holdfast.Client, error) {
+	group := regexp.MustCompile(`^(lock:)?\{?[A-Za-z]*\}?`) // "lock:orders" for "lock:orders:42"
+	client, err := holdfast.New(rdb,
+		holdfast.WithNameMapper(func(name string) string { return "shop:" + name }), // the ACL's prefix
+		holdfast.WithWatchdogTimeout(30*time.Second),                                // from the table above
+		holdfast.WithClientInfo("billing"),                                          // shown by the CLI
+		holdfast.WithTracerProvider(otel.GetTracerProvider()),
+		holdfast.WithMeterProvider(otel.GetMeterProvider()),
+		holdfast.WithMetricNames(group.FindString),
+	)
+	return client, err
 }
 
 func shutDown(server *http.Server, background *sync.WaitGroup, client *holdfast.Client, rdb redis.UniversalClient) error {

@@ -1,8 +1,10 @@
 package examples_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -76,6 +78,32 @@ func TestTheSentinelSampleKeepsAHoldThroughAFailover(t *testing.T) {
 		t.Errorf("with ReadOnly: got %v, want READONLY", err)
 	}
 	holdThroughFailover(t, func() redis.UniversalClient { return dialSentinel(sentinel.Name, sentinel.Addrs()) }, sentinel.Nodes[0], sentinel.Nodes[1])
+}
+
+// A user that may access only the prefix gets no warning from Check, and holds a lock there.
+func TestTheClientSampleStaysWithinItsPrefix(t *testing.T) {
+	var logged bytes.Buffer
+	discardLog(t)
+	log.SetOutput(&logged)
+	server := redistest.Start(t)
+	if err := server.Do(t.Context(), "ACL", "SETUSER", "locker", "on", ">secret", "~shop:*", "allchannels", "+@all").Err(); err != nil {
+		t.Fatal(err)
+	}
+	client, err := newProductionClient(server.Client(t, func(o *redis.Options) { o.Username, o.Password = "locker", "secret" }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, "Check", client.Check(t.Context()), nil)
+	wantError(t, "Do", client.RLock(reportLock).Do(t.Context(), func(ctx context.Context) error {
+		if n, err := server.Do(ctx, "EXISTS", "shop:"+reportLock).Int(); n != 1 {
+			t.Errorf("keys of the lock under the prefix: got %d, %v, want 1", n, err)
+		}
+		return nil
+	}), nil)
+	wantError(t, "Close", client.Close(), nil)
+	if strings.Contains(logged.String(), "Check found") {
+		t.Errorf("got the log %q, want no warning from Check", &logged)
+	}
 }
 
 // The request has ended when the shutdown begins, but the goroutine that it started still

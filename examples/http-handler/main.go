@@ -90,5 +90,6 @@ func chargeOnce(ctx context.Context, rdb redis.UniversalClient, id string) error
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	// The charge was made, so record it even if the lock has been lost.
 	return rdb.SAdd(context.WithoutCancel(ctx), paid, id).Err()
 }

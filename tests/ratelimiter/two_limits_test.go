@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// These tests follow "Combining two limits" in docs/rate-limiting.md, with 10 permits per
+// These tests follow "Combining two limits" in RateLimiter's comment, with 10 permits per
 // second and 30 per 6 seconds.
 
 func TestWaitingForTheLongLimitFirstKeepsBothLimits(t *testing.T) {
