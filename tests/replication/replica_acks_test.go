@@ -56,6 +56,48 @@ func TestUnacknowledgedAcquiresAreRolledBack(t *testing.T) {
 	z.AwaitAndUnlock(fixture.Timeout, w)
 }
 
+// A multi lock passes on the error of a member, which already has its explanations. The
+// call is canceled while it waits for a busy member, or while it renews the members' leases.
+func TestACanceledMultiLockExplainsItsErrorOnce(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewReplicated(t)
+	for name, once := range map[string]string{"busy": "context canceled", "renewal": "waiting until enough replicas"} {
+		ctx, cancel := context.WithCancel(z.Ctx())
+		returned := make(chan struct{})
+		var requests atomic.Int64
+		rdb := z.Server.Client(t)
+		rdb.AddHook(redistest.Hook{Pipeline: func(hookCtx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if name == "renewal" && cmds[len(cmds)-1].Name() == "wait" && requests.Add(1) > 1 {
+				cancel()
+				<-returned
+			}
+			return next(hookCtx, cmds)
+		}})
+		client := z.NewClient(rdb, fixture.WithAck, withPrefix(name))
+		other := z.ConnectTo(z.Server, withPrefix(name))
+		if name == "busy" {
+			z.MustLock(other.RLock("a"))
+		}
+		var err error
+		go func() { // ends with ctx
+			defer close(returned)
+			_, err = client.MultiLock(client.RLock("a"), other.RLock("b")).Lock(ctx, holdfast.WithLease(time.Minute))
+		}()
+		if name == "busy" {
+			redistest.Eventually(t, fixture.Timeout, "the call is in the member's queue", func() bool {
+				return rdb.Exists(z.Ctx(), keys.AdvisoryQueue("busy:a")).Val() > 0
+			})
+			cancel()
+		}
+		z.Await(fixture.Timeout, "Lock returns", returned)
+		cancel()
+		z.WantError(name, err, context.Canceled)
+		if got := strings.Count(fmt.Sprint(err), once); got != 1 {
+			t.Errorf("%s: got %q %d times in %q, want it once", name, once, got, err)
+		}
+	}
+}
+
 // The primary executes the renewals, but the stalled replica does not acknowledge them,
 // so the hold is lost when its trust window ends.
 func TestUnacknowledgedRenewalsDoNotKeepAHold(t *testing.T) {
