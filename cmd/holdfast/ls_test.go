@@ -38,3 +38,18 @@ func TestLsSuggestsAPatternForAPartialName(t *testing.T) {
 		}
 	}
 }
+
+func TestOutputIgnoresCase(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	seedLock(t, s, "orders")
+	for line, part := range map[string]string{
+		"ls -o JSON": `"name": "orders"`, "show orders --output=Json --json": `"name": "orders"`,
+		"deadlocks -o JSON": "[]", "ls -o Text": "HOLDER",
+	} {
+		status, out, stderr := runLine(t, s.Addr(), line)
+		want(t, line, status, cli.ExitOK, out+stderr, part)
+	}
+	status, _, stderr := runLine(t, s.Addr(), "ls -o YAML")
+	want(t, "an unknown format", status, cli.ExitUsage, stderr, `text or json, got "YAML"`)
+}

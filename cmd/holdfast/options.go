@@ -31,7 +31,7 @@ type options struct {
 	explainsFree   bool // the command reports a free lock as a failure
 	escaped        bool
 	timeout        time.Duration
-	format         string
+	format         outputFormat
 	kinds          kindFilter // only for ls and top
 }
 
@@ -39,6 +39,21 @@ const (
 	textFormat = "text"
 	jsonFormat = "json"
 )
+
+// An outputFormat is the value of --output. It ignores case, and keeps an unknown format as
+// it was typed, for the error message.
+type outputFormat string
+
+func (f *outputFormat) Type() string   { return "string" }
+func (f *outputFormat) String() string { return string(*f) }
+
+func (f *outputFormat) Set(text string) error {
+	if word := strings.ToLower(strings.TrimSpace(text)); word == textFormat || word == jsonFormat {
+		text = word
+	}
+	*f = outputFormat(text)
+	return nil
+}
 
 // addCommonFlags defines --redis, --cluster, --prefix, --no-prefix and --timeout.
 func (o *options) addCommonFlags(cmd *cobra.Command, timeoutUsage string) {
@@ -51,7 +66,8 @@ func (o *options) addCommonFlags(cmd *cobra.Command, timeoutUsage string) {
 
 // addOutputFlags defines --output and its shorthand --json.
 func (o *options) addOutputFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&o.format, "output", "o", textFormat, "output `FORMAT`: text or json")
+	o.format = textFormat
+	cmd.Flags().VarP(&o.format, "output", "o", "output `FORMAT`: text or json")
 	asJSON := cmd.Flags().Bool("json", false, "same as --output json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !*asJSON {
