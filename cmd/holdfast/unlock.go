@@ -36,7 +36,8 @@ A read/write lock with several readers needs --owner to release one reader
 or --whoever to release all.
 
 It releases one key on one server. For a quorum lock, repeat it on every server
-without a pause, because the holder restores missing members (see docs/cli.md).
+without a pause, because the holder restores missing members; see
+docs/cli.md#release-a-quorum-lock.
 Semaphores, latches and rate limiters are not supported.
 
 Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
@@ -63,6 +64,9 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 					return err
 				}
 				seen := statuses[0]
+				if err := seen.CheckNotAClient(owner); err != nil {
+					return err
+				}
 				s := seen
 				if owner != "" && len(s.Holders) > 0 {
 					if s = seen.HeldBy(owner); len(s.Holders) == 0 {

@@ -225,3 +225,27 @@ func TestUnlockRefusesAnOverlongOwnerWithoutRepeatingIt(t *testing.T) {
 		t.Errorf("got %.200q, want an error without the owner", stderr)
 	}
 }
+
+// The HOLDER column of ls names a client, whose next hold has another owner. unlock
+// releases nothing for it, and prints the owner to pass instead.
+func TestUnlockExplainsThatAClientIsNotAnOwner(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	rdb := s.Client(t)
+	const java = "6f1c2a9e-3b4d-4c5e-8f70-1a2b3c4d5e6f"
+	rdb.HSet(t.Context(), "stock", java+":17", 1)
+	rdb.Expire(t.Context(), "stock", time.Hour)
+	seedLock(t, s, "orders")
+	lock(t, newClient(t, rdb, "shop-1").ReadWriteLock("prices").ReadLock())
+	second := lock(t, newClient(t, rdb, "shop-2").ReadWriteLock("prices").ReadLock())
+	for _, c := range []struct{ name, client, owner string }{
+		{"orders", "billing-7", "billing-7:1000000000000001"},
+		{"stock", "Redisson " + java, java + ":17"},
+		{"prices", "shop-2", second.Owner()},
+	} {
+		status, _, stderr := runCLI(t, s.Addr(), "unlock", c.name, "--owner", c.client)
+		want(t, c.client, status, cli.ExitOtherOwner, stderr, "is a client, not an owner", "--owner "+c.owner+"\n")
+		status, _, stderr = runCLI(t, s.Addr(), "unlock", c.name, "--owner", c.owner)
+		want(t, c.owner, status, cli.ExitOK, stderr)
+	}
+}

@@ -24,6 +24,19 @@ func (s Status) HeldBy(owner string) Status {
 	return s
 }
 
+// CheckNotAClient returns an error if owner is a holder's client, as ls prints it. A client
+// cannot replace its owner, because it does not distinguish one hold from the next.
+func (s Status) CheckNotAClient(owner string) error {
+	for _, h := range s.Holders {
+		if owner != "" && owner != h.Owner && (owner == h.Client.ID || owner == h.Client.String()) {
+			return cli.Exit(cli.ExitOtherOwner, fmt.Errorf(
+				"%s is a client, not an owner, so nothing was released; to release its current hold of %s, use --owner %s",
+				inspect.Quoted(owner), inspect.Quoted(s.Name), inspect.Text(h.Owner)))
+		}
+	}
+	return nil
+}
+
 // CheckReleasable returns the reason why unlock must not release the lock, or nil.
 func (s Status) CheckReleasable(whoever bool) error {
 	switch {
