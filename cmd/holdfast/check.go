@@ -30,8 +30,9 @@ inactive or in progress.
 With --recovery-delay or --replica-acks, it also verifies what they require, and
 starts the delay that follows first use. Pass the same values and --prefix as
 your clients. Without them, it recommends values for the replicas that it finds.
-If it can read down-after-milliseconds (Sentinel) or cluster-node-timeout, it
-also recommends a lease that survives a failover.
+Behind Sentinel or on a cluster, it also recommends a lease that survives a
+failover. If it cannot read down-after-milliseconds or cluster-node-timeout, it
+reports that and assumes Redis's default.
 
 Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 		Example: `  holdfast check --kind fair
@@ -97,6 +98,9 @@ func printAdvice(ctx context.Context, conn *redisConn, flags failoverFlags, leas
 	}
 	if len(timeout.ms) > 0 {
 		fmt.Fprint(conn.stderr, "\n", timeout.advice(lease, flags.recoveryDelay))
+	} else if replicas.majorityAcks() > 0 {
+		fmt.Fprint(conn.stderr, "\nCannot read the failover time without Sentinel or a cluster. A hold survives\n"+
+			"only an outage of less than two thirds of its lease; see\n"+leaseGuide+".\n")
 	}
 }
 

@@ -93,12 +93,13 @@ func TestCheckRecommendsALeaseForSentinel(t *testing.T) {
 	first := s.Sentinels[0]
 	mustDo(t, first, "ACL SETUSER all on >x &* +@all")
 	mustDo(t, first, "ACL SETUSER few on >x &* +@connection +subscribe +sentinel|get-master-addr-by-name +sentinel|sentinels")
-	for user, readable := range map[string]bool{"all": true, "few": false} {
+	set("5000")
+	for user, parts := range map[string][]string{
+		"all": {"down-after-milliseconds is 5000.", "  --recovery-delay 30s\n"},
+		"few": {"Cannot read the failover time", "refused SENTINEL MASTER", "default of 30000", "  --lease 1m40s\n", "  --recovery-delay 1m40s\n"},
+	} {
 		status, _, stderr := runLine(t, user+":x@"+first.Addr()+"?master_name="+s.Name, "check")
-		want(t, user, status, cli.ExitOK, stderr, "no problems found")
-		if got := strings.Contains(stderr, "down-after-milliseconds"); got != readable {
-			t.Errorf("%s: got\n%s\nwant the setting in it: %v", user, stderr, readable)
-		}
+		want(t, user, status, cli.ExitOK, stderr, append(parts, "no problems found")...)
 	}
 }
 
@@ -122,11 +123,28 @@ func TestCheckRecommendsALeaseForACluster(t *testing.T) {
 		mustDo(t, node, "ACL SETUSER locker on >x ~* &* +@all -config")
 	}
 	status, _, stderr = runLine(t, "locker:x@"+master.Addr(), "check")
-	want(t, "without CONFIG", status, cli.ExitOK, stderr, "no problems found\n\nFound ", "  --recovery-delay 30s\n")
-	if !strings.HasSuffix(stderr, "docs/failover.md.\n") {
-		t.Errorf("without CONFIG: got\n%s\nwant no advice on the lease", stderr)
-	}
+	want(t, "without CONFIG", status, cli.ExitOK, stderr, "no problems found\n\nFound ", "  --recovery-delay 55s\n",
+		"Cannot read the failover time", "refused CONFIG GET", "default of 15000", "  --lease 55s\n")
+	wantNewToAccept(t, master, stderr)
 	if log, err := c.Nodes[1].Do(t.Context(), "ACL", "LOG").Slice(); err != nil || len(log) > 0 {
 		t.Errorf("the replica's ACL LOG: got %v, %v, want no entries", log, err)
+	}
+
+	// The given delay may suit the real setting, so check must not call it too short.
+	status, _, stderr = runLine(t, "locker:x@"+master.Addr(), "check --recovery-delay 30s")
+	want(t, "a delay without CONFIG", status, cli.ExitOK, stderr, "Cannot read the failover time", "  --lease 55s --recovery-delay 55s\n")
+	if strings.Contains(stderr, "is too short") {
+		t.Errorf("a delay without CONFIG: got\n%s\nwant no verdict on the delay", stderr)
+	}
+}
+
+// A managed service hides its failovers behind one address.
+func TestCheckCannotReadTheFailoverTimeOfAPlainMaster(t *testing.T) {
+	t.Parallel()
+	master := redistest.StartSentinel(t, 1).Nodes[0]
+	status, _, stderr := runLine(t, master.Addr(), "check")
+	want(t, "with a replica", status, cli.ExitOK, stderr, "Cannot read the failover time")
+	if _, _, stderr = runLine(t, redistest.Start(t).Addr(), "check"); strings.Contains(stderr, "failover time") {
+		t.Errorf("without a replica: got\n%s\nwant nothing about the failover time", stderr)
 	}
 }

@@ -87,10 +87,10 @@ func (t topology) String() string {
 // advice recommends settings that preserve mutual exclusion on this topology, for
 // clients with this lease. grace is their grace period, or 0 if none protects them.
 func (t topology) advice(lease, grace time.Duration) string {
-	const guide = "The delay must cover every client's longest lease; see docs/failover.md.\n"
+	const guide = "The delay must cover every client's longest lease; see\n" + failoverGuide + ".\n"
 	if len(t) == 0 {
 		return "Cannot count replicas without INFO, which --recovery-delay also needs.\n" +
-			"To preserve mutual exclusion across restarts and failovers, see docs/failover.md.\n"
+			"To preserve mutual exclusion across restarts and failovers, see\n" + failoverGuide + ".\n"
 	}
 	acks, fewest := t.majorityAcks(), slices.Min(t)
 	settings := fmt.Sprintf("--recovery-delay %v", lease)

@@ -12,6 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
+const failoverGuide = "docs/failover.md#the-failover-options"
+
 // failoverFlags are the flags of run and check that preserve mutual exclusion across
 // failover and data loss. Zero turns each off.
 type failoverFlags struct {

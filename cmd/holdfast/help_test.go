@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -34,6 +36,31 @@ func TestHelpFitsIn80Columns(t *testing.T) {
 		for line := range strings.SplitSeq(help.String(), "\n") {
 			if n := runewidth.StringWidth(strings.ReplaceAll(line, "\t", "        ")); n > 80 {
 				t.Errorf("%s: got %d columns, want at most 80: %s", path, n, line)
+			}
+		}
+	}
+}
+
+// A page usually outlives the advice on it, so a message must name the section.
+func TestPointersToTheManualNameASectionThatExists(t *testing.T) {
+	files, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pointer := regexp.MustCompile(`(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	comment := regexp.MustCompile(`(?m)^\s*//.*$`)
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		} else if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		for _, match := range pointer.FindAllStringSubmatch(comment.ReplaceAllString(string(source), ""), -1) {
+			page, _ := os.ReadFile("../../" + match[1]) // a missing page has no headings
+			heading := regexp.MustCompile(`(?mi)^#+ ` + strings.ReplaceAll(match[2], "-", `\W+`) + `$`)
+			if !heading.Match(page) {
+				t.Errorf("%s: got %s, want a section of the manual", file, match[0])
 			}
 		}
 	}

@@ -24,6 +24,9 @@ func explainUnknownMaster(raw string, err error) error {
 	return fmt.Errorf("%w %q; check master_name in the URL", errUnknownMaster, u.Query().Get("master_name"))
 }
 
+// IsSentinel reports whether the URL points to sentinels.
+func (s *Server) IsSentinel() bool { return isSentinel(s.URL) }
+
 // ForEachSentinel calls fn concurrently for the URL's sentinels that passed the probe, with
 // the master's name, and waits for the calls. It does nothing for another kind of URL.
 func (s *Server) ForEachSentinel(fn func(sentinel *redis.SentinelClient, master string)) {
