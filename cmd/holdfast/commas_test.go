@@ -39,9 +39,15 @@ func TestAServerMayEndInAComma(t *testing.T) {
 	want(t, "a quorum file", p.Status(redistest.HangTimeout), cli.ExitOK, p.Stderr.String())
 
 	// The shell has split the list, so its rest would become a lock name.
-	for _, rest := range []string{"," + b.Addr(), ", " + b.Addr()} {
+	for _, rest := range []string{"," + b.Addr(), ", " + b.Addr(), ",b:7000/0", ",b:7000,c:7000", ",redis://:pw@b", ",?master_name=m"} {
 		status, _, stderr := runLine(t, a.Addr(), "run "+rest+" c -- true")
 		want(t, rest, status, cli.ExitUsage, stderr, "without spaces")
+	}
+	for _, name := range []string{",b", ",orders:42", ",a,b", ",2027-01-09"} {
+		status, out, stderr := runLine(t, a.Addr(), "run "+name+" c -- printenv HOLDFAST_LOCK")
+		want(t, name, status, cli.ExitOK, out+stderr, name+" c\n")
+		status, _, stderr = runLine(t, a.Addr(), "ls "+name+"*")
+		want(t, "ls "+name+"*", status, cli.ExitOK, stderr)
 	}
 }
 
@@ -54,6 +60,11 @@ func TestAClusterNodeMayEndInAComma(t *testing.T) {
 	}
 	a, b := c.Nodes[0].Addr(), c.Nodes[1].Addr()
 	wantToLock(t, a+",", a+" , "+b+",", "locker:x@"+a+",", "locker:x@"+b+",")
+
+	// Only a cluster client has this parameter, so it needs no comma.
+	wantToLock(t, a+",?max_redirects=5", a+"?max_redirects=5", "locker:x@"+a+"?max_redirects=5")
+	status, _, stderr := runLine(t, redistest.Start(t).Addr()+"?max_redirects=5", "ls")
+	want(t, "a single server", status, cli.ExitUnavailable, stderr, "a parameter that only a cluster accepts")
 }
 
 func TestASentinelURLMayEndInAComma(t *testing.T) {

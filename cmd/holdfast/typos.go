@@ -116,7 +116,7 @@ func (l commandLine) checkValue(i int) error {
 		return fmt.Errorf(`write --%s=VALUE without spaces around "="`, f.Name)
 	case isDuration(f.Flag):
 		return l.checkDuration(f, i)
-	case f.Name == "redis" && (strings.HasSuffix(f.value, ",") || strings.HasPrefix(word, ",")) && l.canSpare(1):
+	case f.Name == "redis" && (strings.HasSuffix(f.value, ",") || continuesHosts(f.value, word)) && l.canSpare(1):
 		return errors.New("write the hosts of --redis without spaces or a trailing comma, as in a:7000,b:7000")
 	case f.Name == "redis" && isBareNumber(word) && (followsName || word == "6379" && l.canSpare(1)):
 		return fmt.Errorf("%s is not part of --redis; write --redis host:port/database", quotedWord(word))
@@ -136,6 +136,21 @@ func (l commandLine) checkValue(i int) error {
 		}
 	}
 	return nil
+}
+
+// furtherHost matches a comma and what can follow it in a list of hosts: nothing, the
+// parameters of a URL, or a host and its port.
+var furtherHost = regexp.MustCompile(`^,[,\s]*(?:$|\?\w+=|[^,\s]+(:\d{1,5})(?:$|[,/?\s]))`)
+
+// continuesHosts reports whether word is the rest of the hosts in url, as opposed to a name
+// that begins with a comma. The 42 in ",orders:42" is not a plausible port.
+func continuesHosts(url, word string) bool {
+	if parts := furtherHost.FindStringSubmatch(word); parts != nil {
+		if port := parts[1]; port == "" || len(port) > len(":999") || strings.Contains(url+",", port+",") {
+			return true
+		}
+	}
+	return strings.HasPrefix(word, ",") && redisURL.MatchString(strings.TrimLeft(word, ", "))
 }
 
 var (

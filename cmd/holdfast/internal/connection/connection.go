@@ -91,7 +91,11 @@ func probeServer(ctx context.Context, s Server) (*Server, error) {
 	}
 	if err != nil {
 		if isCluster(s.URL) && strings.Contains(err.Error(), "cluster support disabled") {
-			err = fmt.Errorf("%w; %w", err, ErrNotCluster)
+			reason := ErrNotCluster
+			if !hasSeveralHosts(s.URL) {
+				reason = errors.New("the URL has a parameter that only a cluster accepts")
+			}
+			err = fmt.Errorf("%w; %w", err, reason)
 		}
 		return nil, UnreachableError(s.Label, addTLSHint(s.URL, explainUnknownMaster(s.URL, err)))
 	}

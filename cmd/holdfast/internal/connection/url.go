@@ -178,9 +178,22 @@ func splitHosts(rest string) (before, hosts, after string) {
 	return before, hosts, after
 }
 
-// isCluster reports whether the URL alone implies a cluster: it has several hosts, and
-// they are not sentinels.
-func isCluster(raw string) bool { return hasSeveralHosts(raw) && !isSentinel(raw) }
+// isCluster reports whether the URL alone implies a cluster: it has several hosts that
+// are not sentinels, or a parameter such as max_redirects.
+func isCluster(raw string) bool {
+	return !isSentinel(raw) && (hasSeveralHosts(raw) || hasClusterParameter(raw))
+}
+
+// hasClusterParameter reports whether only go-redis's cluster client accepts the URL.
+func hasClusterParameter(raw string) bool {
+	parsed, err := parseURL(raw)
+	if err != nil {
+		return false
+	}
+	_, serverErr := redis.ParseURL(parsed)
+	_, clusterErr := redis.ParseClusterURL(parsed)
+	return serverErr != nil && clusterErr == nil
+}
 
 // hasSeveralHosts reports whether the URL has a host list or an addr parameter.
 func hasSeveralHosts(raw string) bool {
