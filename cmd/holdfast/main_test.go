@@ -65,9 +65,15 @@ func runCLI(t *testing.T, url string, args ...string) (status int, stdout, stder
 // startWithEnv starts the command with additional environment variables.
 func startWithEnv(t *testing.T, env []string, args ...string) *clitest.Program {
 	t.Helper()
+	return startOnWithEnv(t, clitest.OutputFile(t), env, args...)
+}
+
+// startOnWithEnv is startWithEnv with out as the standard output.
+func startOnWithEnv(t *testing.T, out *os.File, env []string, args ...string) *clitest.Program {
+	t.Helper()
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.Env = append(os.Environ(), env...)
-	return clitest.StartCommand(t, clitest.OutputFile(t), cmd)
+	return clitest.StartCommand(t, out, cmd)
 }
 
 // want checks that a command exited with status, and that text contains all parts.

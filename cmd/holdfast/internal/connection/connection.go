@@ -221,13 +221,14 @@ func RunUntilDone[T any](ctx context.Context, label string, task func() (T, erro
 }
 
 // Dial returns a client for a server, Sentinel or cluster URL. It does not connect. The
-// client is a cluster client if cluster is set or the URL has several hosts and no
-// master_name. Errors do not contain the password.
+// client is a cluster client if cluster is set or the URL implies one. Errors do not
+// contain the password.
 func Dial(raw string, cluster bool) (redis.UniversalClient, error) {
 	return (&Server{URL: raw, Cluster: cluster}).Dial()
 }
 
-// Dial is like the function Dial, but omits the addresses that failed the probe.
+// Dial is like the function Dial, but omits the addresses that failed the probe. Its
+// clients do not send CLIENT SETINFO, which an application's ACL denies on each connection.
 func (s *Server) Dial() (redis.UniversalClient, error) {
 	raw, cluster := s.URL, s.Cluster || isCluster(s.URL)
 	parsed, err := parseURL(raw)
@@ -246,7 +247,12 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 		if s.addrs != nil {
 			options.Addrs = s.addrs
 		}
+		// go-redis needs COMMAND to choose what a replica may serve, and the CLI acts on
+		// what it reads, so it must not read stale data anyway.
+		options.ReadOnly, options.RouteByLatency, options.RouteRandomly = false, false, false
+		options.DisableIdentity = true
 		rdb := redis.NewClusterClient(options)
+		rdb.AddHook(withoutCommandTable{})
 		rdb.OnNewNode(func(node *redis.Client) { node.AddHook(emptyShardFilter{}) })
 		return rdb, nil
 	}
@@ -263,6 +269,7 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 		if s.addrs != nil {
 			options.SentinelAddrs = s.addrs
 		}
+		options.DisableIdentity = true
 		return redis.NewFailoverClient(options), nil
 	}
 	options, err := redis.ParseURL(parsed)
@@ -270,6 +277,7 @@ func (s *Server) Dial() (redis.UniversalClient, error) {
 		return nil, parameterError(raw, err)
 	}
 	options.DialTimeout, options.DialerRetries = dialTimeoutOrDefault(options.DialTimeout), 1
+	options.DisableIdentity = true
 	return redis.NewClient(options), nil
 }
 
