@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 )
 
 // A go-redis hook has separate functions for single commands and for pipelines. If it
@@ -26,10 +27,12 @@ func (t *Topology) checkPipelines(to processor, key string) error {
 	for i := range echoes {
 		echoes[i] = t.echoCommand(key)
 	}
-	for _, commands := range [][]*command{echoes[:1], echoes[1:]} {
+	for i, commands := range [][]*command{echoes[:1], echoes[1:]} {
+		sent := time.Now()
 		if process(t.background, to, commands...); commands[0].Err() != nil {
 			return commands[0].Err()
 		}
+		t.echoTimes[i].Store(int64(time.Since(sent)))
 	}
 	alone, _ := echoes[0].Text()
 	t.keysRewritten.Store(alone != key)
@@ -39,6 +42,15 @@ func (t *Topology) checkPipelines(to processor, key string) error {
 		t.pipelines.Store(pipelinesUnsafe)
 	}
 	return nil
+}
+
+// IsPrepared reports whether checkPipelines is done, so that an acquire takes one round trip.
+func (t *Topology) IsPrepared() bool { return t.pipelines.Load() != pipelinesUnchecked }
+
+// Preparation returns how long the two round trips of checkPipelines have taken. Each is 0
+// until it has succeeded. The first may include the time to connect.
+func (t *Topology) Preparation() (first, second time.Duration) {
+	return time.Duration(t.echoTimes[0].Load()), time.Duration(t.echoTimes[1].Load())
 }
 
 // prepareChecks is checkPipelines for the first acquire, which its check makes a pipeline.

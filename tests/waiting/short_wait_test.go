@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -98,4 +101,39 @@ func TestAShortWaitGetsAFreePermitOfARateLimiter(t *testing.T) {
 		time.Sleep(time.Second)
 		z.WantError("TryAcquire", limiter.TryAcquire(z.Ctx(), 1, time.Millisecond), nil)
 	})
+}
+
+// Before its first acquire, a client makes two round trips that test the Redis client's hooks.
+// A wait that suffices for the acquires themselves must not fail because of them.
+func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	type clients = [3]*holdfast.Client
+	single := func(c clients) holdfast.Lock { return c[0].RLock("orders") }
+	quorum := func(c clients) holdfast.Lock { return c[0].RedLock(c[0].RLock("a"), c[1].RLock("b"), c[2].RLock("c")) }
+	nested := func(c clients) holdfast.Lock { return c[0].MultiLock(single(c), quorum(c)) }
+	for name, row := range map[string]struct {
+		open            func(clients) holdfast.Lock
+		roundTrip, wait time.Duration
+	}{
+		"a short wait":                  {single, 150 * ms, 100 * ms},
+		"a longer wait":                 {single, 300 * ms, 400 * ms},
+		"a quorum lock":                 {quorum, 150 * ms, 100 * ms},
+		"a multi lock and a short wait": {nested, 40 * ms, 100 * ms},
+		"a multi lock":                  {nested, 150 * ms, time.Second},
+		"a very distant multi lock":     {nested, 300 * ms, time.Second},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			z.MustUnlock(z.MustLock(z.Lock)) // loads the scripts
+			var c clients
+			for i := range c {
+				rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.ReadTimeout = 0 })
+				z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil) // the application has connected
+				c[i] = z.NewClient(rdb)
+			}
+			z.Server.SetRoundTrip(row.roundTrip)
+			z.MustUnlock(z.MustLock(row.open(c), holdfast.WithWait(row.wait)))
+		})
+	}
 }
