@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -97,6 +98,39 @@ func TestAnUnknownHolderDoesNotReplaceAKnownOne(t *testing.T) {
 			z.Errorf("got process %q, want billing", got)
 		}
 	})
+}
+
+// A holder that has published its hold is followed by one that publishes nothing, like a Java
+// process. The span names the one that has blocked the call for most of its wait.
+func TestASpanNamesTheHolderThatCausedMostOfTheWait(t *testing.T) {
+	t.Parallel()
+	const second = "second:1000000000000001"
+	for _, row := range []struct {
+		change, wait time.Duration
+		wantSecond   bool
+	}{
+		{550 * time.Millisecond, 2500 * time.Millisecond, true},
+		{3 * time.Second, 12 * time.Second, true},
+		{8 * time.Second, 12 * time.Second, false},
+	} {
+		redistest.RunVirtual(t, fmt.Sprint("a change after ", row.change), func(t *testing.T) {
+			z, r := fixture.New(t), fixture.NewRecorder()
+			want := z.MustLock(z.DirectClient(fixture.NewRecorder().Options()...).RLock("orders")).Owner()
+			first := want
+			if row.wantSecond {
+				want = second
+			}
+			time.Sleep(fixture.LinkDelay) // until the holder has published its span
+			time.AfterFunc(row.change, func() {
+				z.Exec("HSET", "orders", second, 1)
+				z.Exec("HDEL", "orders", first)
+			})
+			blocked := z.BlockedSpan(r, z.DirectClient(r.Options()...).RLock("orders"), row.wait)
+			if got := holderOf(blocked); got != want || len(blocked.Links()) != 1 {
+				z.Errorf("got the holder %q and %d links, want %q and one", got, len(blocked.Links()), want)
+			}
+		})
+	}
 }
 
 // A no-op provider returns the parent's span context, which is not a lock.hold span. The
