@@ -135,7 +135,7 @@ func TestWithMetricNamesGroupsMetricsButNotSpans(t *testing.T) {
 }
 
 // WithMetricNames maps "orders:42" to "orders". A call that waits and times out appears
-// under that name, in both the count of waiters and the acquire duration.
+// under that name, in the counts of waiters and abandoned waits and in the acquire duration.
 func TestAWaiterIsCountedUnderTheNameOfItsGroup(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -150,7 +150,8 @@ func TestAWaiterIsCountedUnderTheNameOfItsGroup(t *testing.T) {
 		fixture.WantError(t, "TryLock", err, holdfast.ErrNotAcquired)
 		fixture.WantError(t, "Unlock", hold.Unlock(t.Context()), nil)
 		series, _ := lifecycleLabels("rlock", "orders")
-		c.wantSeries(append(series, "holdfast.waiting rlock orders", "holdfast.acquire.duration rlock orders not_acquired")...)
+		c.wantSeries(append(series, "holdfast.waiting rlock orders", "holdfast.abandoned_waits rlock orders",
+			"holdfast.acquire.duration rlock orders not_acquired")...)
 	})
 }
 
