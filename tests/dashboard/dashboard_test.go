@@ -1,13 +1,15 @@
 // Package dashboard_test tests that each alert in docs/production.md fires only for a
 // faulty workload, and that each metric appears on a panel of docs/grafana.json. It
-// records the metrics of a healthy and of a faulty workload in virtual time, and
+// records the metrics of healthy and of faulty workloads in virtual time, and
 // evaluates every query with Prometheus's own engine.
 package dashboard_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -28,7 +30,7 @@ type dashboardJSON struct {
 	}
 	Panels []struct {
 		Title   string
-		Targets []struct{ RefID, Expr string }
+		Targets []struct{ RefID, Expr, Interval string }
 	}
 }
 
@@ -60,14 +62,20 @@ func TestTheDashboardMatchesGrafanasSchema(t *testing.T) {
 }
 
 // defaultVariables substitutes the values that Grafana uses when nothing is selected.
-var defaultVariables = strings.NewReplacer("$__rate_interval", "1m", "$__range", "1h", "$lock", ".*", "$job", ".*")
+var defaultVariables = strings.NewReplacer("$__range", "1h", "$lock", ".*", "$job", ".*")
 
 // panels returns the queries of the dashboard's panels.
 func panels(t *testing.T) (all []query) {
 	t.Helper()
 	for _, p := range readDashboard(t).Panels {
 		for _, target := range p.Targets {
-			all = append(all, query{p.Title + " " + target.RefID, defaultVariables.Replace(target.Expr)})
+			// Grafana's $__rate_interval is at least four times the query's minimum step.
+			step, err := time.ParseDuration(cmp.Or(target.Interval, scrapeInterval.String()))
+			if err != nil {
+				t.Fatal(err)
+			}
+			text := strings.ReplaceAll(target.Expr, "$__rate_interval", (4 * step).String())
+			all = append(all, query{p.Title + " " + target.RefID, defaultVariables.Replace(text)})
 		}
 	}
 	return all
@@ -107,7 +115,7 @@ func TestEveryAlertFiresOnlyForTheFaultyWorkload(t *testing.T) {
 // The faulty workload reaches the SDK's cardinality limit. The overflow alert and panel
 // must also have data if only the client's limit on lock names is reached.
 func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
-	r := record(t, 0, func(p program) {
+	r := record(t, setup{interval: scrapeInterval, seriesLimit: seriesLimit}, func(p program) {
 		for i := range 1000 {
 			if err := p.CountDownLatch(fmt.Sprint("run:", i)).Wait(p.Context()); err != nil {
 				p.Error(err)
@@ -129,7 +137,8 @@ func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
 }
 
 // With the faulty workload, each panel's query uses only metrics and labels that exist,
-// and returns data. Each holdfast_ metric that was scraped appears in some query.
+// and returns data although the SDK exports only once a minute. Each holdfast_ metric that
+// was scraped appears in some query.
 func TestEveryPanelHasDataAndEveryMetricHasAPanel(t *testing.T) {
 	faulty := recordFaultyWorkload(t)
 	shown := map[string]bool{}
@@ -201,4 +210,19 @@ func (r *recording) checkSelectors(t *testing.T, text string) (metrics []string)
 		return nil
 	})
 	return metrics
+}
+
+// The oldest exporter needs older dependencies than Prometheus's engine, so its program is a
+// separate module.
+func TestTheOldestExporterServesTheNamesThatQueriesUse(t *testing.T) {
+	const option = "WithTranslationStrategy(otlptranslator.UnderscoreEscapingWithSuffixes)"
+	if !strings.Contains(string(readDoc(t, "observability.md")), option) {
+		t.Errorf("got a manual without %s, want the option that the program passes", option)
+	}
+	run := exec.CommandContext(t.Context(), "go", "run", ".")
+	run.Dir, run.Env = "testdata/oldest", append(os.Environ(), "GOWORK=off")
+	served, err := run.CombinedOutput()
+	if want := `holdfast_lost_by_reason_total{lock_loss_reason="key_gone"`; err != nil || !strings.Contains(string(served), want) {
+		t.Errorf("got %v and\n%s\nwant %s", err, served, want)
+	}
 }

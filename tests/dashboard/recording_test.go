@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -32,7 +33,19 @@ type recording struct {
 	series     map[string]*promql.Series // by its labels
 }
 
-const scrapeInterval = 15 * time.Second
+// The defaults of Grafana's Prometheus data source and of OpenTelemetry's SDK.
+const (
+	scrapeInterval = 15 * time.Second
+	exportInterval = time.Minute
+	seriesLimit    = 2000
+)
+
+// A setup is how a service reports its metrics.
+type setup struct {
+	interval    time.Duration // between two samples
+	seriesLimit int           // of each metric in the SDK
+	grouped     bool          // the client groups names with the README's pattern
+}
 
 // A program is the client and the server on which a workload runs.
 type program struct {
@@ -60,9 +73,8 @@ func newProgram(t *testing.T, addr string, opts ...holdfast.Option) (p program, 
 	}
 }
 
-// record runs workload in virtual time and scrapes its metrics. The SDK keeps seriesLimit
-// series per metric, or all of them if it is 0.
-func record(t *testing.T, seriesLimit int, workload func(program)) *recording {
+// record runs workload in virtual time and scrapes its metrics.
+func record(t *testing.T, s setup, workload func(program)) *recording {
 	t.Helper()
 	r := &recording{series: map[string]*promql.Series{}}
 	synctest.Test(t, func(t *testing.T) {
@@ -71,14 +83,19 @@ func record(t *testing.T, seriesLimit int, workload func(program)) *recording {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, closeProgram := newProgram(t, "127.0.0.1:1",
-			holdfast.WithMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(seriesLimit))))
+		options := []holdfast.Option{
+			holdfast.WithMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(s.seriesLimit))),
+		}
+		if s.grouped {
+			options = append(options, holdfast.WithMetricNames(regexp.MustCompile(`^(lock:)?\{?[A-Za-z]*\}?`).FindString))
+		}
+		p, closeProgram := newProgram(t, "127.0.0.1:1", options...)
 		ctx, stop := context.WithCancel(t.Context())
 		scraped := make(chan struct{})
 		r.start = time.Now()
 		go func() { // ends with the workload
 			defer close(scraped)
-			for tick := time.Tick(scrapeInterval); ctx.Err() == nil; <-tick {
+			for tick := time.Tick(s.interval); ctx.Err() == nil; <-tick {
 				r.scrape(t, registry)
 			}
 		}()
@@ -210,21 +227,18 @@ func (p program) saturate(name string) {
 	}
 }
 
-// useQuorum takes a quorum lock twice. The second time, one server replies with failure,
-// unless that is empty.
+// useQuorum takes a quorum lock once. One server replies with failure, unless that is empty.
 func (p program) useQuorum(failure string) {
 	second, closeSecond := newProgram(p.T, "127.0.0.1:2")
 	defer closeSecond()
 	third, closeThird := newProgram(p.T, "127.0.0.1:3")
 	defer closeThird()
 	lock := p.RedLock(p.RLock("billing"), second.RLock("billing"), third.RLock("billing"))
-	for range 2 {
-		if err := lock.Do(p.Context(), func(context.Context) error { return nil }); err != nil {
-			p.Error(err)
-		}
-		time.Sleep(time.Minute)
-		third.server.SetError(failure)
+	third.server.SetError(failure)
+	if err := lock.Do(p.Context(), func(context.Context) error { return nil }); err != nil {
+		p.Error(err)
 	}
+	time.Sleep(2 * time.Minute)
 }
 
 // elect runs two candidates, of which the first leads for term and the second until end.
@@ -252,7 +266,7 @@ func (p program) elect(term time.Duration, end time.Time) {
 // waits 20 seconds for "import". A rate limiter has waiters for half an hour. A leader
 // is replaced by its standby after 100 minutes.
 func recordHealthyWorkload(t *testing.T) *recording {
-	return record(t, 50, func(p program) {
+	return record(t, setup{interval: scrapeInterval, seriesLimit: 50}, func(p program) {
 		end := time.Now().Add(3 * time.Hour)
 		var all sync.WaitGroup
 		holdFor := func(name string, work time.Duration) {
@@ -277,11 +291,11 @@ func recordHealthyWorkload(t *testing.T) *recording {
 }
 
 // recordFaultyWorkload causes every problem that has an alert: a caller waits 90 minutes
-// for a lock, a held lock is deleted, a quorum lock's server fails, and Redis is
-// unavailable for ten minutes. It then uses a name that is not UTF-8, and more names than
-// the SDK's cardinality limit.
+// for a lock while others time out, a held lock is deleted, a quorum lock's server fails,
+// and Redis is unavailable for ten minutes. It then uses a name that is not UTF-8, and more
+// names than the SDK's cardinality limit.
 func recordFaultyWorkload(t *testing.T) *recording {
-	return record(t, 50, func(p program) {
+	return record(t, setup{interval: exportInterval, seriesLimit: 50}, func(p program) {
 		ctx := p.Context()
 		lock := func(name string) holdfast.Hold {
 			h, err := p.RLock(name).Lock(ctx)
@@ -301,7 +315,8 @@ func recordFaultyWorkload(t *testing.T) *recording {
 			defer close(waited)
 			_ = lock("report").Unlock(ctx)
 		}()
-		p.work("orders", time.Now().Add(90*time.Minute))
+		p.serve(10*time.Minute, 20*time.Second, func(int) { p.do(p.RLock("report"), 0, shortWait) })
+		p.work("orders", time.Now().Add(80*time.Minute))
 		_ = kept.Unlock(ctx)
 		<-waited
 
