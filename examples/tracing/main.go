@@ -64,12 +64,12 @@ func newClient(rdb redis.UniversalClient, logger *slog.Logger) (*holdfast.Client
 }
 
 // newHandler serves "POST /orders/{id}" by running work under the order's lock. A
-// disconnect cancels work, which must therefore detach its writes from the context.
+// disconnect ends the wait, but not the work.
 func newHandler(client *holdfast.Client, work func(context.Context) error) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders/{id}", func(w http.ResponseWriter, r *http.Request) {
 		lock := client.RLock("lock:orders:" + r.PathValue("id"))
-		if err := lock.Do(r.Context(), work, holdfast.WithWait(10*time.Second)); err != nil {
+		if err := lock.Do(r.Context(), work, holdfast.WithWait(10*time.Second), holdfast.WithDetachedWork()); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})

@@ -133,7 +133,12 @@ func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 				c[i] = z.NewClient(rdb)
 			}
 			z.Server.SetRoundTrip(row.roundTrip)
-			z.MustUnlock(z.MustLock(row.open(c), holdfast.WithWait(row.wait)))
+			releases := z.CommandCount("publish")
+			h := z.MustLock(row.open(c), holdfast.WithWait(row.wait))
+			if got := z.CommandCount("publish") - releases; got > 0 {
+				t.Errorf("got %d releases before the call returned, want none", got)
+			}
+			z.MustUnlock(h)
 		})
 	}
 }
