@@ -19,15 +19,17 @@ import (
 
 func dialCluster(nodes []string) redis.UniversalClient {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{
-		Addrs: nodes, // several, such as "redis-0:6379", in case one is down
+		Addrs:           nodes, // several, such as "redis-0:6379", in case one is down
+		DisableIdentity: true,  // the ACL denies CLIENT SETINFO
 	})
 	return rdb
 }
 
 func dialSentinel(masterName string, sentinels []string) redis.UniversalClient {
 	rdb := redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName:    masterName, // as in "sentinel monitor"
-		SentinelAddrs: sentinels,  // all of them, such as "sentinel-0:26379"
+		MasterName:      masterName, // as in "sentinel monitor"
+		SentinelAddrs:   sentinels,  // all of them, such as "sentinel-0:26379"
+		DisableIdentity: true,
 	})
 	return rdb
 }

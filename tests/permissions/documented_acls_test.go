@@ -264,11 +264,11 @@ func TestDocumentedDefaultUserSurvivesARestart(t *testing.T) {
 	acquireAll(holdfast.ErrNotAcquired)
 }
 
-// The checklist's ACL has every rule of docs/security.md, and otherwise only optional commands
-// that docs/internals/redis-operators.md explains.
+// The checklist's ACL has every rule of docs/security.md, and otherwise only the commands that
+// go-redis's options need, and optional ones that docs/internals/redis-operators.md explains.
 func TestTheCompleteACLCombinesAllDocumentedRules(t *testing.T) {
 	t.Parallel()
-	want := []string{"+command", "+readonly", "+pubsub|numsub", "+persist", "+hrandfield"}
+	want := []string{"+command", "+readonly", "+pubsub|numsub", "+persist", "+hrandfield", "+select", "+client|setname"}
 	for n := fixture.ServerACL; n <= fixture.FailoverACL; n++ {
 		want = append(want, fixture.DocumentedACL(t, n)...)
 	}
@@ -276,4 +276,17 @@ func TestTheCompleteACLCombinesAllDocumentedRules(t *testing.T) {
 	if got, want := slices.Sorted(slices.Values(fixture.CompleteACL(t))), slices.Compact(want); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+func TestTheCompleteACLAllowsAnotherDatabaseAndAClientName(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
+		z, server := &fixture.Env{T: t}, redistest.Start(t)
+		fixture.SetUser(t, []*redistest.Server{server}, fixture.CompleteACL(t))
+		rdb := server.Client(t, func(o *redis.Options) {
+			o.Username, o.Password, o.DB, o.ClientName = "locker", "CHANGE-ME", 3, "billing"
+		})
+		z.WantError("Check", z.NewClient(rdb, withShopPrefix).Check(z.Ctx()), nil)
+	})
 }

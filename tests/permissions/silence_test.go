@@ -189,15 +189,17 @@ func (s *busyService) useEveryType() {
 		}
 		return c.RateLimiter("payments", 1, time.Second).Acquire(s.Ctx(), 1)
 	})
-	if _, err := s.clients[0].CountDownLatch("run").TrySetCount(s.Ctx(), 6); err != nil {
-		s.Fatal(err)
-	}
-	s.compete(func(c *holdfast.Client, _ func(context.Context) error) error {
-		if err := c.CountDownLatch("run").CountDown(s.Ctx()); err != nil {
-			return err
+	for _, name := range []string{"run", "run:{42}"} { // on a cluster, their channels differ
+		if _, err := s.clients[0].CountDownLatch(name).TrySetCount(s.Ctx(), 6); err != nil {
+			s.Fatal(err)
 		}
-		return c.CountDownLatch("run").Wait(s.Ctx())
-	})
+		s.compete(func(c *holdfast.Client, _ func(context.Context) error) error {
+			if err := c.CountDownLatch(name).CountDown(s.Ctx()); err != nil {
+				return err
+			}
+			return c.CountDownLatch(name).Wait(s.Ctx())
+		})
+	}
 }
 
 // useEverything also reads a holder's value, and calls Check.
