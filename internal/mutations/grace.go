@@ -87,10 +87,8 @@ var grace = []Mutation{
 	mutate("grace: routine verifications restore leases", "TestARoutineVerificationRestoresNothing",
 		"internal/holding/failover.go", "if !all && !c.Backend", "if false && !c.Backend"),
 
-	mutate("eviction: a full cache refuses locks", "TestAFewLargeCacheEntries",
-		witnessFile, "hasCacheOf(used / 5)", "false"),
-	mutate("eviction: permanent keys count as a cache", "TestAFewLargeCacheEntries",
-		witnessFile, "(tonumber(try('PTTL', key)) or 0) > 0", "true"),
+	mutate("eviction: a full cache refuses locks", "TestOnlyAServerThatIsAboutToEvict",
+		witnessFile, "expiring < 100 and ", ""),
 	mutate("eviction: the first acquire is trusted", "TestOnlyAServerThatIsAboutToEvict",
 		"internal/script/refusal.go", "r.eviction = m", ""),
 	mutate("eviction: the holder waits for its renewal", "TestALossNamesEviction",

@@ -158,25 +158,6 @@ local function updateEpoch()
   return value, math.max(ttl - 2 * life, 0)
 end
 
--- Reports whether a random sample shows that keys with a TTL take at least the given number of
--- bytes. It reports false if the user may not read sizes. No command here counts as a use of
--- its key, which would make the server prefer to evict locks.
-local function hasCacheOf(bytes)
-  local samples, keys, found = 300, tonumber(try('DBSIZE')) or 0, 0
-  for _ = 1, samples do
-    local key = try('RANDOMKEY')
-    if type(key) ~= 'string' then return false end
-    if (tonumber(try('PTTL', key)) or 0) > 0 then
-      local size = tonumber(try('MEMORY', 'USAGE', key))
-      if not size then return false end
-      -- Each sample stands for many keys, so one large key must not decide.
-      found = found + math.min(size * keys / samples, 0.4 * bytes)
-      if found >= bytes then return true end
-    end
-  end
-  return false
-end
-
 -- Returns the last three values of the reply. Locks are in danger if the memory is nearly
 -- full, and the policy has little else to evict or prefers them.
 local function readMemory()
@@ -190,11 +171,10 @@ local function readMemory()
   for all, withTTL, averageTTL in string.gmatch(info('keyspace'), 'keys=(%d+),expires=(%d+),avg_ttl=(%d+)') do
     keys, expiring, totalTTL = keys + all, expiring + withTTL, totalTTL + withTTL * averageTTL
   end
-  -- INFO does not tell how large the keys are. A few hundred with a TTL may be a cache of
-  -- large entries, unless they are a small share. One without may be a huge queue. Only these
-  -- doubtful cases are worth the cost of a sample.
-  local few = expiring < 1000 and 10 * expiring < keys or expiring < 100 and expiring < keys
-  if few and not (expiring >= 10 and hasCacheOf(used / 5)) then return policy, evicted, -1 end
+  -- Redis does not tell how large the keys are. A few hundred with a TTL may be a cache of
+  -- large entries, unless they are a small share. One without may be a huge queue. Measuring
+  -- sizes would not make a small cache safe: a lock survives about one write for each entry.
+  if expiring < 1000 and 10 * expiring < keys or expiring < 100 and expiring < keys then return policy, evicted, -1 end
   return policy, evicted, policy == 'volatile-ttl' and math.floor(totalTTL / math.max(expiring, 1)) or 0
 end
 
