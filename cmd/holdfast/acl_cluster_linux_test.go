@@ -97,8 +97,9 @@ func TestTheDocumentedUsersRunEveryCommandOnAClusterInSilence(t *testing.T) {
 		t.Helper()
 		got := p.Status(redistest.HangTimeout)
 		want(t, line, got, status, p.Stderr.String())
-		if strings.Contains(p.Stderr.String(), "go-redis:") {
-			t.Errorf("%s: got\n%s\nwant no log of go-redis", line, &p.Stderr)
+		// go-redis may also log that the exit has closed a connection while it reloaded the slots.
+		if regexp.MustCompile(`go-redis: .*(NOPERM|command info)`).MatchString(p.Stderr.String()) {
+			t.Errorf("%s: got\n%s\nwant no refusal in the log of go-redis", line, &p.Stderr)
 		}
 		for object, n := range takeRefusals(t, c) {
 			if n > 1 {
