@@ -14,7 +14,7 @@ import (
 // if the wait is shorter. A short wait would otherwise refuse a free lock.
 const FirstAttemptLimit = 200 * time.Millisecond
 
-// maxPreparation limits the time that one client's preparation adds to a first attempt.
+// maxPreparation limits the time that the preparation of all clients adds to a first attempt.
 const maxPreparation = time.Second
 
 // A ShortWait is the context of a wait that may be too short for the first attempt. It lasts
@@ -67,12 +67,12 @@ func (w *ShortWait) limit() time.Duration {
 	if w.attempted.Load() {
 		return w.wait
 	}
-	limit := max(w.wait, FirstAttemptLimit)
+	var preparation time.Duration // a multi lock's clients may prepare one after another
 	for _, t := range w.unprepared {
 		first, second := t.Preparation()
-		limit += min(first+second, maxPreparation)
+		preparation += first + second
 	}
-	return limit
+	return max(w.wait, FirstAttemptLimit) + min(preparation, maxPreparation)
 }
 
 // expireIfDue ends the wait, or sets the timer to its end.
