@@ -106,28 +106,36 @@ func (a *analysis) checkSegment(lock string, ops []event, from, to int) {
 		end = ops[to].Call
 	}
 	initial := []any{lockState{}}
-	var history, expiries []porcupine.Operation // expiries: of the initial owners
-	for _, o := range possibleHolders(ops[:from], start) {
-		op := lockOp{owner: o.Owner, reads: o.Reads, underWrite: o.UnderWrite, leaseOp: anyLeaseOp}
-		if o.Reads { // any number of readers may hold it
-			op.verb, op.unknown = "acquire", true
-			history = append(history, porcupine.Operation{Input: op, Call: start - 1, Return: start - 1})
-		}
-		op.verb, op.unknown = "expire", false
-		expiry := porcupine.Operation{Input: op, Call: start, Return: endOfTime}
-		if o.Reads {
-			history = append(history, expiry)
-		} else {
-			initial = append(initial, lockState{owner: o.Owner, count: anyCount, leaseOp: anyLeaseOp})
-			expiries = append(expiries, expiry)
-		}
-	}
+	var history, initialReaders, expiries []porcupine.Operation // expiries: of the initial exclusive owners
 	found := provenByRelease(ops)
 	for i, e := range ops[:to] {
 		if i >= from || lastEffect(e) >= start {
 			history = append(history, operationsOf(ops, i, start, end, found)...)
 		}
 	}
+	for _, o := range possibleHolders(ops[:from], start) {
+		op := lockOp{owner: o.Owner, reads: o.Reads, underWrite: o.UnderWrite, leaseOp: anyLeaseOp}
+		if o.Reads { // any number of readers may hold it
+			certain := heldSinceStart(o.Owner, history)
+			if op.verb, op.unknown = "acquire", !certain; certain {
+				op.reply = []int64{1}
+			}
+			at := start - 1 - int64(len(initialReaders)) // distinct, because their order is irrelevant
+			initialReaders = append(initialReaders, porcupine.Operation{Input: op, Call: at, Return: at})
+			if certain {
+				continue
+			}
+		}
+		op.verb, op.unknown = "expire", false
+		expiry := porcupine.Operation{Input: op, Call: start, Return: endOfTime}
+		if o.Reads {
+			initialReaders = append(initialReaders, expiry)
+		} else {
+			initial = append(initial, lockState{owner: o.Owner, count: anyCount, leaseOp: anyLeaseOp})
+			expiries = append(expiries, expiry)
+		}
+	}
+	history = append(initialReaders, history...)
 	limit := segmentTimeout
 	if to-from <= minSegmentSize {
 		limit = lastTimeout
@@ -149,6 +157,22 @@ func (a *analysis) checkSegment(lock string, ops []event, from, to int) {
 		a.violate(checkUndecided, lock, ops[from].Call,
 			"its operations %d to %d could not be decided in %v", from, to, limit)
 	}
+}
+
+// heldSinceStart reports whether a segment's history proves that owner was a reader at its
+// start, and that the lease of that time did not expire: a renewal or the final release found the
+// owner, which had not acquired again. Each reader without that proof doubles the model's states.
+func heldSinceStart(owner string, history []porcupine.Operation) (proven bool) {
+	for _, o := range history {
+		switch op := o.Input.(lockOp); {
+		case op.owner != owner || !op.reads:
+		case op.verb == "acquire":
+			return false
+		case op.verb == "renew", op.verb == "release" && op.count == 0:
+			proven = proven || !op.unknown && op.reply[0] == 1
+		}
+	}
+	return proven
 }
 
 // possibleHolders returns the first operation of each owner that may hold the lock at the

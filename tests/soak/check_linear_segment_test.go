@@ -41,3 +41,27 @@ func TestOnlyAnOperationWithinTheSegmentConfirmsAnOwner(t *testing.T) {
 		t.Errorf("uncertain owners: got %q, want %q", got, want)
 	}
 }
+
+// Forty readers from before the segment would have 2^40 states, unless their releases prove
+// that they still held the lock. That proof also rules out a writer in between.
+func TestReadersFromAnEarlierSegmentAreDecidedByTheirReleases(t *testing.T) {
+	const readers = 40
+	for _, writerAt := range []int64{150, 500} {
+		var h testHistory
+		for _, step := range []struct {
+			verb string
+			at   int64
+		}{{"acquire", 1}, {"release", 100}} {
+			for i := range int64(readers) {
+				h.op(step.verb, fmt.Sprint("reader", i), step.at+2*i, step.at+2*i+1, 1, 0)
+				h.events[len(h.events)-1].Reads = true
+			}
+		}
+		h.op("acquire", "writer", writerAt, writerAt+1, 1, 1)
+		a := analyze(round{Name: "test"}, nil)
+		a.checkSegment("a", h.events, readers, len(h.events))
+		if illegal := writerAt < 100+2*readers; a.stats.Undecided > 0 || a.stats.Illegal > 0 != illegal {
+			t.Errorf("with a writer at %d ms: got %v, want an illegal history: %v", writerAt, a.violations, illegal)
+		}
+	}
+}
