@@ -67,31 +67,37 @@ func newFirewalledServer(z *fixture.Env) breakableServer {
 // attempt and every other operation must succeed on a new connection, for each lock type.
 func TestEveryOperationSucceedsAfterIdleConnectionsHaveDied(t *testing.T) {
 	t.Parallel()
-	test := func(t *testing.T, open func(z *fixture.Env) breakableServer) {
-		z := &fixture.Env{T: t}
-		servers := []breakableServer{open(z), open(z), open(z)}
-		c := servers[0].client
-		for kind, newLock := range map[string]func(c *holdfast.Client) holdfast.Lock{
-			"plain": func(c *holdfast.Client) holdfast.Lock { return c.RLock("plain") },
-			"fair":  func(c *holdfast.Client) holdfast.Lock { return c.FairLock("fair") },
-			"polling": func(c *holdfast.Client) holdfast.Lock {
-				return c.RLock("polling", holdfast.WithPolling(fixture.ConstantBackoff))
-			},
-			"multi": func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("a"), c.FairLock("b")) },
-		} {
-			runOnDeadConnections(z, kind, servers[:1], newLock(c), newLock(servers[0].direct))
-		}
-		if !simnet.Virtual() {
-			return // a quorum member would have to finish a TLS handshake in 500 ms
-		}
-		quorum := func(client func(breakableServer) *holdfast.Client) holdfast.Lock {
-			return c.RedLock(client(servers[0]).RLock("red"), client(servers[1]).RLock("red"), client(servers[2]).RLock("red"))
-		}
-		runOnDeadConnections(z, "quorum", servers, quorum(func(s breakableServer) *holdfast.Client { return s.client }), quorum(func(s breakableServer) *holdfast.Client { return s.direct }))
+	redistest.RunVirtual(t, "dropped by a firewall", func(t *testing.T) { testDeadConnections(t, newFirewalledServer) })
+	redistest.RunVirtual(t, "closed", func(t *testing.T) { testDeadConnections(t, newOpaqueServer) })
+}
+
+// TLS needs real time, in which each operation has 3 s. The test is not parallel, because the
+// package's tests in virtual time can keep its goroutines waiting for longer.
+func TestEveryOperationSucceedsAfterIdleTLSConnectionsHaveDied(t *testing.T) {
+	testDeadConnections(t, newTLSServer)
+}
+
+func testDeadConnections(t *testing.T, open func(z *fixture.Env) breakableServer) {
+	z := &fixture.Env{T: t}
+	servers := []breakableServer{open(z), open(z), open(z)}
+	c := servers[0].client
+	for kind, newLock := range map[string]func(c *holdfast.Client) holdfast.Lock{
+		"plain": func(c *holdfast.Client) holdfast.Lock { return c.RLock("plain") },
+		"fair":  func(c *holdfast.Client) holdfast.Lock { return c.FairLock("fair") },
+		"polling": func(c *holdfast.Client) holdfast.Lock {
+			return c.RLock("polling", holdfast.WithPolling(fixture.ConstantBackoff))
+		},
+		"multi": func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("a"), c.FairLock("b")) },
+	} {
+		runOnDeadConnections(z, kind, servers[:1], newLock(c), newLock(servers[0].direct))
 	}
-	redistest.RunVirtual(t, "dropped by a firewall", func(t *testing.T) { test(t, newFirewalledServer) })
-	redistest.RunVirtual(t, "closed", func(t *testing.T) { test(t, newOpaqueServer) })
-	t.Run("closed under TLS", func(t *testing.T) { test(t, newTLSServer) })
+	if !simnet.Virtual() {
+		return // a quorum member would have to finish a TLS handshake in 500 ms
+	}
+	quorum := func(client func(breakableServer) *holdfast.Client) holdfast.Lock {
+		return c.RedLock(client(servers[0]).RLock("red"), client(servers[1]).RLock("red"), client(servers[2]).RLock("red"))
+	}
+	runOnDeadConnections(z, "quorum", servers, quorum(func(s breakableServer) *holdfast.Client { return s.client }), quorum(func(s breakableServer) *holdfast.Client { return s.direct }))
 }
 
 // runOnDeadConnections calls each operation of l once, and breaks all connections before
