@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -93,9 +94,14 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 				}
 				return send()
 			}))
+			var searched atomic.Bool
+			lastMarker := script.ClusterMarkerName(script.ClusterMarkers-1) + script.EpochSuffix
 			lock := z.NewClient(rdb, endlessGrace, holdfast.WithNameMapper(func(name string) string {
 				if redistest.IsEpochMarker(name) {
 					pauseAt("search")
+				}
+				if name == lastMarker {
+					searched.Store(true)
 				}
 				return name
 			})).RLock("orders")
@@ -120,6 +126,11 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 			z.WantError("IsLocked", err, nil)
 			close(proceed)
 			wantUnavailable(z.Env, "the acquire", redistest.Await(t, fixture.Timeout, "the acquire ends", result), "failover grace period")
+			if step == "search" {
+				// A duplicate may have ended the acquire. The paused worker still tries every name on
+				// the former master, which is slow enough with the race detector to look like a leak.
+				redistest.Eventually(t, redistest.HangTimeout, "the search ends", searched.Load)
+			}
 		})
 	}
 }
