@@ -68,7 +68,11 @@ func (m Mutation) Apply(root string) (map[string]string, error) {
 		if n := strings.Count(files[path], e.Old); n != 1 {
 			return nil, fmt.Errorf("mutation %q: %s: got %d occurrences of %q, want 1", m.Name, e.File, n, e.Old)
 		}
-		files[path] = strings.Replace(files[path], e.Old, e.New, 1)
+		// Blank lines make up for removed ones. Later declarations then keep their
+		// positions, which are part of what importers are compiled against.
+		before, after, _ := strings.Cut(files[path], e.Old)
+		removed := max(0, strings.Count(e.Old, "\n")-strings.Count(e.New, "\n"))
+		files[path] = before + e.New + strings.Replace(after, "\n", strings.Repeat("\n", removed+1), 1)
 	}
 	return files, nil
 }

@@ -91,17 +91,13 @@ func (in *injector) inject(m Mutation, dir string) error {
 	if err != nil {
 		return err
 	}
-	overlay, err := m.Overlay(root, dir)
-	if err != nil {
-		return err
-	}
 	if m.Valkey {
 		if err := in.once("valkey", in.installValkey); err != nil {
 			return err
 		}
 	}
 	original := filepath.Join(in.dir, pkg, "original.test")
-	if err := in.once(original, func() error { return in.build(pkg, original) }); err != nil {
+	if err := in.once(original, func() error { return buildOriginal(in.ctx, pkg, original) }); err != nil {
 		return err
 	}
 	baseline := fmt.Sprint(m.Test, m.Long, m.Valkey)
@@ -109,7 +105,7 @@ func (in *injector) inject(m Mutation, dir string) error {
 		return fmt.Errorf("the tests fail without the bug: %w", err)
 	}
 	mutant := filepath.Join(dir, "mutant.test")
-	if err := in.build(pkg, mutant, "-overlay", overlay); err != nil {
+	if err := buildMutant(in.ctx, m, pkg, original, mutant); err != nil {
 		return fmt.Errorf("the mutant does not compile: %w", err)
 	}
 	failure := "--- FAIL"
@@ -137,14 +133,7 @@ func (in *injector) once(key string, step func() error) error {
 }
 
 func (in *injector) installValkey() error {
-	return in.run(".", nil, "scripts/server.sh", "valkey-server", "9.1", filepath.Join(in.dir, "valkey"))
-}
-
-// build compiles a package's tests. Every mutation recompiles most of the library, which
-// is faster without optimizations.
-func (in *injector) build(pkg, binary string, flags ...string) error {
-	args := []string{"test", "-c", "-vet=off", "-gcflags=github.com/holdfast-go/...=-N -l -dwarf=false", "-o", binary}
-	return in.run(pkg, nil, "go", append(args, flags...)...)
+	return run(in.ctx, ".", nil, "scripts/server.sh", "valkey-server", "9.1", filepath.Join(in.dir, "valkey"))
 }
 
 // test runs the mutation's tests in a binary.
@@ -157,13 +146,13 @@ func (in *injector) test(m Mutation, pkg, binary string) error {
 	if m.Valkey {
 		env = []string{"HOLDFAST_REDIS_SERVER=" + filepath.Join(in.dir, "valkey/bin/valkey-server")}
 	}
-	return in.run(pkg, env, binary, fmt.Sprint("-test.short=", !m.Long), "-test.failfast",
+	return run(in.ctx, pkg, env, binary, fmt.Sprint("-test.short=", !m.Long), "-test.failfast",
 		"-test.timeout", timeout, "-test.run", m.Test)
 }
 
 // run runs a command in a directory of the repository. Its error includes the output.
-func (in *injector) run(dir string, env []string, name string, args ...string) error {
-	cmd := exec.CommandContext(in.ctx, name, args...)
+func run(ctx context.Context, dir string, env []string, name string, args ...string) error {
+	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = filepath.Join(root, dir)
 	cmd.Env = append(cmd.Environ(), env...)
 	cmd.WaitDelay = 10 * time.Second // the children of a crashed test may keep the pipe open
