@@ -70,7 +70,7 @@ func WithLease(lease time.Duration) AcquireOption {
 // A wait shorter than 1 ms, including zero or a negative wait, makes a single attempt, so
 // you can pass time.Until(deadline) directly. The maximum is ten years. The wait also
 // limits round trips to Redis, except that the first attempt may take 200 ms, including
-// the time to connect. A client's first acquire also gets the time of its two extra round
+// the time to connect. A client's first acquire also gets the time of its extra round
 // trips, up to a second. A short wait therefore acquires a free lock. The context limits
 // that attempt too. A single attempt that meets a grace period (see [WithFailoverGrace])
 // waits for its end, unless the context's deadline is earlier.

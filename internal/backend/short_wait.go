@@ -17,13 +17,18 @@ const FirstAttemptLimit = 200 * time.Millisecond
 // maxPreparation limits the time that the preparation of all clients adds to a first attempt.
 const maxPreparation = time.Second
 
+// helloTrips is how many round trips a client's HELLO can take beyond the first one of its
+// preparation. It needs a new connection if the application has opened only one, and then
+// follows the handshakes of TCP, TLS and go-redis.
+const helloTrips = 5
+
 // A ShortWait is the context of a wait that may be too short for the first attempt. It lasts
 // for at least FirstAttemptLimit until EndFirstAttempt is called, which moves its deadline to
 // the end of the wait.
 //
-// A client's first acquire follows two other round trips (see script.Topology.Preparation). The
-// first attempt gets their time in addition, but only once Redis has replied to them, so that
-// an outage prolongs no call.
+// A client's first acquire follows two other round trips (see script.Topology.Preparation) and
+// a concurrent HELLO. The first attempt gets their time in addition, but only once Redis has
+// replied to those round trips, so that an outage prolongs no call.
 //
 // Only a cancellation reaches derived contexts immediately, so the error of an expired
 // ShortWait is context.Canceled, with the cause context.DeadlineExceeded.
@@ -70,7 +75,7 @@ func (w *ShortWait) limit() time.Duration {
 	var preparation time.Duration // a multi lock's clients may prepare one after another
 	for _, t := range w.unprepared {
 		first, second := t.Preparation()
-		preparation += first + second
+		preparation += first + helloTrips*second
 	}
 	return max(w.wait, FirstAttemptLimit) + min(preparation, maxPreparation)
 }

@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"context"
+	"net"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -103,8 +105,9 @@ func TestAShortWaitGetsAFreePermitOfARateLimiter(t *testing.T) {
 	})
 }
 
-// Before its first acquire, a client makes two round trips that test the Redis client's hooks.
-// A wait that suffices for the acquires themselves must not fail because of them.
+// Before its first acquire, a client makes two round trips that test the Redis client's hooks,
+// and sends HELLO on another connection. A wait that suffices for the acquires themselves must
+// not fail because of that.
 func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
@@ -113,22 +116,30 @@ func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 	quorum := func(c clients) holdfast.Lock { return c[0].RedLock(c[0].RLock("a"), c[1].RLock("b"), c[2].RLock("c")) }
 	nested := func(c clients) holdfast.Lock { return c[0].MultiLock(single(c), quorum(c)) }
 	for name, row := range map[string]struct {
-		open            func(clients) holdfast.Lock
-		roundTrip, wait time.Duration
+		open                     func(clients) holdfast.Lock
+		roundTrip, connect, wait time.Duration
 	}{
-		"a short wait":                  {single, 150 * ms, 100 * ms},
-		"a longer wait":                 {single, 300 * ms, 400 * ms},
-		"a quorum lock":                 {quorum, 150 * ms, 100 * ms},
-		"a multi lock and a short wait": {nested, 40 * ms, 100 * ms},
-		"a multi lock":                  {nested, 150 * ms, time.Second},
-		"a very distant multi lock":     {nested, 300 * ms, time.Second},
+		"a short wait":                  {single, 150 * ms, 0, 100 * ms},
+		"a longer wait":                 {single, 300 * ms, 0, 400 * ms},
+		"a slow connection":             {single, 90 * ms, 360 * ms, 100 * ms},
+		"a slower connection":           {single, 150 * ms, 750 * ms, 100 * ms},
+		"a quorum lock":                 {quorum, 150 * ms, 0, 100 * ms},
+		"a multi lock and a short wait": {nested, 40 * ms, 0, 100 * ms},
+		"a multi lock":                  {nested, 150 * ms, 0, time.Second},
+		"a very distant multi lock":     {nested, 300 * ms, 0, time.Second},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t)
 			z.MustUnlock(z.MustLock(z.Lock)) // loads the scripts
 			var c clients
 			for i := range c {
-				rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.ReadTimeout = 0 })
+				rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) {
+					o.ReadTimeout = 0
+					o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+						time.Sleep(row.connect)
+						return simnet.Dial(ctx, network, addr)
+					}
+				})
 				z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil) // the application has connected
 				c[i] = z.NewClient(rdb)
 			}
