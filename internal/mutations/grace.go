@@ -78,8 +78,11 @@ var grace = []Mutation{
 		graceFile, "f.judgeRedirected(ctx, p, commands)", "_ = f.judgeRedirected"),
 	mutate("grace: a redirected hold is not verified", "TestARedirectedLockIsChecked",
 		"internal/backend/failover.go", " && target == s.target", ""),
-	mutate("grace: a new slot map hides a failover from the read", "TestASlotMapThatChanges",
-		graceFile, " || !f.topology.routesTo(p.node, p.marker)", ""),
+	// A failover moves both the marker and the lock, and either shows it.
+	{Name: "grace: a new slot map hides a failover from the read", Test: "TestASlotMapThatChanges", Edits: []Edit{
+		{graceFile, " || !f.topology.routesTo(p.node, p.marker)", ""},
+		{"internal/script/grace_cluster.go", " && f.topology.routesTo(p.node, key) ||", " ||"},
+	}},
 	mutate("grace: a new slot map ends the search for the marker", "TestASlotMapThatChanges",
 		graceFile, "if !f.topology.routesTo(node, key) {", "if false {"),
 	mutate("grace: a marker goes through a proxy", "TestAFirstAcquireWritesNoMarkerThroughTwemproxy",

@@ -73,6 +73,9 @@ func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
 // The client chooses the old master, and its slot map changes before the acquire is sent. No
 // redirect then shows the failover. The name mapper runs during the search for the marker, and
 // the hook runs after the client has decided that a read of the marker is enough.
+//
+// The test uses a Sender, because a client would duplicate the paused acquire, and the
+// duplicate's verdict would hide a wrong one.
 func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"search", "read"} {
@@ -94,18 +97,22 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 				}
 				return send()
 			}))
-			var searched atomic.Bool
-			lastMarker := script.ClusterMarkerName(script.ClusterMarkers-1) + script.EpochSuffix
-			lock := z.NewClient(rdb, endlessGrace, holdfast.WithNameMapper(func(name string) string {
-				if redistest.IsEpochMarker(name) {
-					pauseAt("search")
-				}
-				if name == lastMarker {
-					searched.Store(true)
-				}
-				return name
-			})).RLock("orders")
-			z.MustUnlock(z.MustLock(lock))
+			grant := script.New("test.grant", "return {1}")
+			program := script.NewProgram(grant)
+			sender := script.NewSender(rdb, program)
+			t.Cleanup(sender.Close)
+			sender.Configure(context.Background(), script.Options{Confirmation: script.Confirmation{
+				Grace: time.Hour,
+				Key:   func(name string) string { pauseAt("search"); return name },
+			}})
+			sender.Confirmer.ReliesOnHolds = func() bool { return false }
+			sender.Confirmer.OnGrace = func(string, time.Time) {}
+			acquire := func() error {
+				call := sender.Start(sender.Confirmer.Grant(script.Op{Script: grant, Keys: []string{"orders"}, Heeds: script.HeedsGrace}))
+				<-call.Done
+				return call.Replies[0].Err
+			}
+			z.WantError("the first acquire", acquire(), nil)
 			z.AwaitReplica(master)
 
 			armed.Store(true)
@@ -113,7 +120,7 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 			go func() {
 				var err error
 				for err == nil && armed.Load() {
-					err = lock.Do(z.Ctx(), func(context.Context) error { return nil }, fixture.SingleAttempt)
+					err = acquire()
 				}
 				result <- err
 			}()
@@ -122,14 +129,14 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 			z.ExecOn(replica, "CLUSTER", "FAILOVER")
 			z.Nodes.AwaitOwner(t, keys.Slot("orders"), replica)
 			awaitRoute(z, rdb, "orders", replica)
-			_, err := z.Connect().RLock("orders").IsLocked(z.Ctx()) // loads the scripts
-			z.WantError("IsLocked", err, nil)
+			// Loading the script during the acquire would lead to a witness by itself.
+			loader := script.NewSender(z.Nodes.Client(t), program)
+			t.Cleanup(loader.Close)
+			<-loader.Start(script.Op{Script: grant, Keys: []string{"orders"}}).Done
 			close(proceed)
-			wantUnavailable(z.Env, "the acquire", redistest.Await(t, fixture.Timeout, "the acquire ends", result), "failover grace period")
-			if step == "search" {
-				// A duplicate may have ended the acquire. The paused worker still tries every name on
-				// the former master, which is slow enough with the race detector to look like a leak.
-				redistest.Eventually(t, redistest.HangTimeout, "the search ends", searched.Load)
+			err := redistest.Await(t, redistest.HangTimeout, "the acquire ends", result)
+			if pause := new(script.RecoveryError); !errors.As(err, &pause) || !pause.Grace {
+				t.Errorf("the acquire: got %v, want the error of a grace period", err)
 			}
 		})
 	}
