@@ -29,12 +29,12 @@ func TestARestartWithoutPersistenceLosesTheHold(t *testing.T) {
 
 // A restart deletes the lock. A client that has held a lock for a second has a
 // subscription, and checks its holds when that reconnects. The hold therefore reports
-// ErrLost within 4 s, although it is renewed only every 20 minutes. It is too old for the
-// failover probe, which would detect the restart too.
+// ErrLost within 4 s, although it is renewed only every 20 minutes. Without a grace period,
+// it is too old for the failover probe, which would detect the restart too.
 func TestASubscribedHolderDetectsARestartBeforeItsNextRenewal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
+		z := fixture.New(t, holdfast.WithFailoverGrace(0))
 		h := z.MustLock(z.Client.RLock("orders", holdfast.WithRenewedLease(time.Hour)))
 		time.Sleep(2 * backend.FailoverWindow)
 		z.AwaitClientChannels(1)
