@@ -71,9 +71,9 @@ func WithLease(lease time.Duration) AcquireOption {
 // you can pass time.Until(deadline) directly. The maximum is ten years. The wait also
 // limits round trips to Redis, except that the first attempt may take 200 ms, including
 // the time to connect. A client's first acquire also gets the time of its extra round
-// trips, up to a second. A short wait therefore acquires a free lock. The context limits
-// that attempt too. A single attempt that meets a grace period (see [WithFailoverGrace])
-// waits for its end, unless the context's deadline is earlier.
+// trips, up to a second. A short wait therefore acquires a free lock, unless Redis is very
+// distant. The context limits that attempt too. A single attempt that meets a grace period
+// (see [WithFailoverGrace]) waits for its end, unless the context's deadline is earlier.
 //
 // A queued call gives way to other waiters for the last two round trips of its wait, plus
 // up to 10 ms. That keeps an overloaded lock in use. A context deadline has the same

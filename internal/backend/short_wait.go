@@ -17,10 +17,10 @@ const FirstAttemptLimit = 200 * time.Millisecond
 // maxPreparation limits the time that the preparation of all clients adds to a first attempt.
 const maxPreparation = time.Second
 
-// helloTrips is how many round trips a client's HELLO can take beyond the first one of its
-// preparation. It needs a new connection if the application has opened only one, and then
-// follows the handshakes of TCP, TLS and go-redis.
-const helloTrips = 5
+// maxHelloTrips limits the time that a client's HELLO adds to a first attempt, in round trips.
+// If the application has opened only one connection, HELLO needs another, and so follows the
+// handshakes of TCP, TLS and go-redis.
+const maxHelloTrips = 4
 
 // A ShortWait is the context of a wait that may be too short for the first attempt. It lasts
 // for at least FirstAttemptLimit until EndFirstAttempt is called, which moves its deadline to
@@ -28,7 +28,7 @@ const helloTrips = 5
 //
 // A client's first acquire follows two other round trips (see script.Topology.Preparation) and
 // a concurrent HELLO. The first attempt gets their time in addition, but only once Redis has
-// replied to those round trips, so that an outage prolongs no call.
+// replied to those round trips, so that a server that is down adds no time.
 //
 // Only a cancellation reaches derived contexts immediately, so the error of an expired
 // ShortWait is context.Canceled, with the cause context.DeadlineExceeded.
@@ -73,11 +73,13 @@ func (w *ShortWait) limit() time.Duration {
 		return w.wait
 	}
 	var preparation time.Duration // a multi lock's clients may prepare one after another
+	var hello time.Duration
 	for _, t := range w.unprepared {
 		first, second := t.Preparation()
-		preparation += first + helloTrips*second
+		preparation += first + second
+		hello = max(hello, min(t.HelloWait(), maxHelloTrips*second))
 	}
-	return max(w.wait, FirstAttemptLimit) + min(preparation, maxPreparation)
+	return max(w.wait, FirstAttemptLimit) + min(preparation+hello, maxPreparation)
 }
 
 // expireIfDue ends the wait, or sets the timer to its end.

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -53,6 +54,16 @@ func (t *Topology) Preparation() (first, second time.Duration) {
 	return time.Duration(t.echoTimes[0].Load()), time.Duration(t.echoTimes[1].Load())
 }
 
+// HelloWait returns how long the first acquire has so far waited for HELLO after those round
+// trips.
+func (t *Topology) HelloWait() time.Duration {
+	start := t.helloWaitStart.Load()
+	if start == 0 {
+		return 0
+	}
+	return time.Duration(cmp.Or(t.helloWaitEnd.Load(), sinceEpoch(time.Now())) - start)
+}
+
 // prepareChecks is checkPipelines for the first acquire, which its check makes a pipeline.
 // Meanwhile it sends HELLO, so that the check goes through no proxy that this reveals.
 func (t *Topology) prepareChecks(to processor, key string) error {
@@ -67,7 +78,11 @@ func (t *Topology) prepareChecks(to processor, key string) error {
 	if !t.greeted.Swap(true) {
 		var hello sync.WaitGroup
 		hello.Go(greet)
-		defer hello.Wait()
+		defer func() {
+			t.helloWaitStart.Store(sinceEpoch(time.Now()))
+			hello.Wait()
+			t.helloWaitEnd.Store(sinceEpoch(time.Now()))
+		}()
 	}
 	err := t.checkPipelines(to, key)
 	// Repeating HELLO before the server replies would double the dials during an outage.

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
@@ -152,4 +153,28 @@ func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 			z.MustUnlock(h)
 		})
 	}
+}
+
+// A new client's first attempt gets only the extra time that its preparation has taken.
+func TestAStallAfterTheFirstRoundTripsOfAClientGetsNoMoreTime(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const roundTrip = 80 * time.Millisecond
+		z := fixture.New(t)
+		rdb := z.Dial(z.Server.Addr())
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			if cmds[0].Name() == "evalsha" {
+				time.Sleep(2 * time.Second)
+			}
+			return send()
+		}))
+		lock := z.NewClient(rdb).RLock("orders")
+		z.Server.SetRoundTrip(roundTrip)
+		start := time.Now()
+		_, err := lock.TryLock(z.Ctx(), 100*time.Millisecond, 0)
+		z.WantError("TryLock", err, holdfast.ErrUnavailable)
+		if got, want := time.Since(start), backend.FirstAttemptLimit+2*roundTrip; got != want {
+			t.Errorf("TryLock: got an error after %v, want it after %v", got, want)
+		}
+	})
 }
