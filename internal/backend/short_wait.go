@@ -72,14 +72,15 @@ func (w *ShortWait) limit() time.Duration {
 	if w.attempted.Load() {
 		return w.wait
 	}
-	var preparation time.Duration // a multi lock's clients may prepare one after another
-	var hello time.Duration
+	// Several clients may prepare one after another, but usually do so concurrently. Adding up
+	// their waits for HELLO too would mostly prolong a call that another server stalls.
+	var sum, slowest time.Duration
 	for _, t := range w.unprepared {
 		first, second := t.Preparation()
-		preparation += first + second
-		hello = max(hello, min(t.HelloWait(), maxHelloTrips*second))
+		sum += first + second
+		slowest = max(slowest, first+second+min(t.HelloWait(), maxHelloTrips*second))
 	}
-	return max(w.wait, FirstAttemptLimit) + min(preparation+hello, maxPreparation)
+	return max(w.wait, FirstAttemptLimit) + min(max(sum, slowest), maxPreparation)
 }
 
 // expireIfDue ends the wait, or sets the timer to its end.
