@@ -20,8 +20,8 @@ func (slowWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func newSlowlyLoggingClient(t *testing.T) *holdfast.Client {
-	return holdfasttest.NewClient(t, holdfast.WithLogger(slog.New(slog.NewTextHandler(slowWriter{}, nil))))
+func newSlowlyLoggingClient(t *testing.T, opts ...holdfast.Option) *holdfast.Client {
+	return holdfasttest.NewClient(t, append(opts, holdfast.WithLogger(slog.New(slog.NewTextHandler(slowWriter{}, nil))))...)
 }
 
 // wantCanceledAfter waits until work is canceled, and checks how long that takes.
@@ -103,8 +103,9 @@ func TestAResumedProcessCancelsItsWorkWithoutWaitingForTheLogger(t *testing.T) {
 func TestATimelyLossDoesNotDelayAnOverdueOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newSlowlyLoggingClient(t)
-		_ = c.RLock("long").Do(t.Context(), func(long context.Context) error { // reports the loss
+		// The first renewal is early by up to a thirtieth of this timeout, and must not precede the pause.
+		c := newSlowlyLoggingClient(t, holdfast.WithWatchdogTimeout(time.Second))
+		_ = c.RLock("long", holdfast.WithRenewedLease(30*time.Second)).Do(t.Context(), func(long context.Context) error { // reports the loss
 			time.Sleep(9900 * time.Millisecond)
 			return c.RLock("short", holdfast.WithRenewedLease(time.Second)).Do(t.Context(), func(short context.Context) error {
 				holding.Pause(19800*time.Millisecond, long, short)

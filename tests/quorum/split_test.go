@@ -114,17 +114,19 @@ func TestAMemberThatWasWithdrawnIsNoVote(t *testing.T) {
 }
 
 // The standbys keep acquiring the member that the holder has lost, and keep it for a while.
+// A grace period would keep them from it.
 func TestAHoldIsRestoredAlthoughStandbysCompeteForItsMember(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
+	noGrace := holdfast.WithFailoverGrace(0)
 	for _, c := range []struct{ wait, lease time.Duration }{{0, 0}, {400 * ms, 3 * time.Second}} {
 		redistest.RunVirtual(t, fmt.Sprint(c.wait, " ", c.lease), func(t *testing.T) {
 			f := newLoadFixture(t, 3, ms)
 			defer f.Stop()
-			l := groups.OpenQuorum(f.connect(f.NewProcess(holdfast.WithWatchdogTimeout(3 * time.Second))))
+			l := groups.OpenQuorum(f.connect(f.NewProcess(noGrace, holdfast.WithWatchdogTimeout(3*time.Second))))
 			h := groups.MustLock(t, l, holdfast.WithLease(c.lease))
 			for range 10 {
-				standby := groups.OpenQuorum(f.NewProcess())
+				standby := groups.OpenQuorum(f.NewProcess(noGrace))
 				time.Sleep(80 * ms)
 				f.Repeat(50*ms, func(ctx context.Context) error {
 					_, _ = standby.TryLock(ctx, c.wait, 0)
