@@ -142,6 +142,12 @@ func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 					}
 				})
 				z.WantError("PING", rdb.Ping(z.Ctx()).Err(), nil) // the application has connected
+				rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+					if cmds[0].Name() == "hello" && row.connect > 0 {
+						time.Sleep(ms) // so that HELLO is the command that finds no idle connection
+					}
+					return send()
+				}))
 				c[i] = z.NewClient(rdb)
 			}
 			z.Server.SetRoundTrip(row.roundTrip)
