@@ -41,11 +41,15 @@ func buildMutant(ctx context.Context, m Mutation, pkg, original, mutant string) 
 
 // relink compiles the packages that m edits, and links them with the rest of the original.
 func relink(ctx context.Context, m Mutation, overlay, pkg, original, mutant string) error {
+	files, err := m.Apply(root)
+	if err != nil {
+		return err
+	}
 	list := exec.CommandContext(ctx, "go", "list", "-export", unoptimized, "-overlay", overlay,
 		"-f", "packagefile {{.ImportPath}}={{.Export}}")
 	list.Dir = root
-	for _, e := range m.Edits {
-		list.Args = append(list.Args, "./"+filepath.Dir(e.File))
+	for path := range files {
+		list.Args = append(list.Args, filepath.Dir(path))
 	}
 	mutated, err := list.Output()
 	if err != nil {

@@ -16,7 +16,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 )
 
 // ordinary lists the bugs that ordinary tests must catch.
@@ -36,14 +35,27 @@ type Mutation struct {
 	Panic  string // a crash with this text in its message counts as a failure
 }
 
-// An Edit replaces a text that occurs exactly once in a file. The file's path is relative
-// to the root of the repository.
-type Edit struct{ File, Old, New string }
+// An Edit replaces a text that occurs exactly once in the source of the library and the
+// CLI, so it still applies after that text has moved to another file.
+type Edit struct {
+	Old, New string
+
+	// File is needed only if several files contain Old. It is the end of a path, such as
+	// "owner.go" or "rlock/acquire.lua".
+	File string
+}
+
+func edit(old, replacement string) Edit { return Edit{Old: old, New: replacement} }
+
+func (e Edit) in(file string) Edit { e.File = file; return e }
 
 // mutate returns a mutation with one edit.
-func mutate(name, test, file, old, replacement string) Mutation {
-	return Mutation{Name: name, Test: test, Edits: []Edit{{file, old, replacement}}}
+func mutate(name, test, old, replacement string) Mutation {
+	return Mutation{Name: name, Test: test, Edits: []Edit{edit(old, replacement)}}
 }
+
+// in sets the file of the edit that mutate has created.
+func (m Mutation) in(file string) Mutation { m.Edits = []Edit{m.Edits[0].in(file)}; return m }
 
 func (m Mutation) long() Mutation              { m.Long = true; return m }
 func (m Mutation) onValkey() Mutation          { m.Valkey = true; return m }
@@ -52,27 +64,21 @@ func (m Mutation) panics(text string) Mutation { m.Panic = text; return m }
 // Apply returns the mutated contents of the files under root that m edits, by absolute
 // path. It writes nothing, and fails if an edit no longer matches the source.
 func (m Mutation) Apply(root string) (map[string]string, error) {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return nil, err
+	}
+	original, err := readSource(os.DirFS(root))
+	if err != nil {
+		return nil, fmt.Errorf("mutation %q: %w", m.Name, err)
+	}
+	mutated, err := original.mutate(m)
+	if err != nil {
+		return nil, err
+	}
 	files := map[string]string{}
-	for _, e := range m.Edits {
-		path, err := filepath.Abs(filepath.Join(root, e.File))
-		if err != nil {
-			return nil, err
-		}
-		if _, read := files[path]; !read {
-			text, err := os.ReadFile(path)
-			if err != nil {
-				return nil, fmt.Errorf("mutation %q: %w", m.Name, err)
-			}
-			files[path] = string(text)
-		}
-		if n := strings.Count(files[path], e.Old); n != 1 {
-			return nil, fmt.Errorf("mutation %q: %s: got %d occurrences of %q, want 1", m.Name, e.File, n, e.Old)
-		}
-		// Blank lines make up for removed ones. Later declarations then keep their
-		// positions, which are part of what importers are compiled against.
-		before, after, _ := strings.Cut(files[path], e.Old)
-		removed := max(0, strings.Count(e.Old, "\n")-strings.Count(e.New, "\n"))
-		files[path] = before + e.New + strings.Replace(after, "\n", strings.Repeat("\n", removed+1), 1)
+	for path, text := range mutated {
+		files[filepath.Join(root, path)] = text
 	}
 	return files, nil
 }

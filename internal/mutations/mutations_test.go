@@ -39,8 +39,12 @@ func TestMain(m *testing.M) {
 }
 
 func TestEveryMutationMatchesTheSource(t *testing.T) {
+	original, err := readSource(os.DirFS(root))
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, m := range slices.Concat(ordinary, Soak, Interop, ReadWriteHistories, SemaphoreHistories, PermitHistories) {
-		if _, err := m.Apply(root); err != nil {
+		if _, err := original.mutate(m); err != nil {
 			t.Error(err)
 		}
 	}
@@ -180,8 +184,8 @@ func packageOf(m Mutation) (string, error) {
 		}
 	}
 	if len(dirs) != 1 {
-		return "", fmt.Errorf("mutation %q: %s: got the test %s in the packages %q, want exactly one",
-			m.Name, m.Edits[0].File, prefix, dirs)
+		return "", fmt.Errorf("mutation %q: got the test %s in the packages %q, want exactly one",
+			m.Name, prefix, dirs)
 	}
 	return dirs[0], nil
 }
