@@ -1,4 +1,4 @@
-package script_test
+package rlock_test
 
 import (
 	"context"
@@ -72,11 +72,7 @@ func ops(key string) (acquire, release script.Op) {
 // newDirectSend returns a function that sends operations in the format of a Sender, but
 // on the calling goroutine. Several operations need an Atomic or Batch variant as s.
 func newDirectSend(b *testing.B, rdb *redis.Client) func(ctx context.Context, s *script.Script, ops ...script.Op) error {
-	program := script.NewProgram(rlock.Scripts()...)
-	sha, err := rdb.ScriptLoad(context.Background(), program.Source()).Result()
-	if err != nil {
-		b.Fatal(err)
-	}
+	sha := loadProgram(b, rdb.Options().Addr)
 	return func(ctx context.Context, s *script.Script, ops ...script.Op) error {
 		args := []any{"evalsha", sha, len(ops)}
 		for _, op := range ops {
@@ -90,6 +86,23 @@ func newDirectSend(b *testing.B, rdb *redis.Client) func(ctx context.Context, s 
 		}
 		return rdb.Process(ctx, redis.NewCmd(ctx, append(args, s.Name)...))
 	}
+}
+
+// loadProgram loads the plain lock's scripts through a Sender, and returns the hash with
+// which the Sender calls them.
+func loadProgram(b *testing.B, addr string) (sha string) {
+	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	defer rdb.Close()
+	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+		if cmds[0].Name() == "evalsha" {
+			sha = fmt.Sprint(cmds[0].Args()[1])
+		}
+		return send()
+	}))
+	if err := bySender(b, rdb)(b.Context(), "pairs"); err != nil {
+		b.Fatal(err)
+	}
+	return sha
 }
 
 func threeByCaller(b *testing.B, rdb *redis.Client) func(context.Context, string) error {

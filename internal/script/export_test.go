@@ -1,4 +1,0 @@
-package script
-
-// Source is the text of the program.
-func (p *Program) Source() string { return p.source }
