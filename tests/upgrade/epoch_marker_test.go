@@ -50,8 +50,32 @@ func runFailoverOptionScenarios(t *testing.T, oldProgram, newProgram string) {
 	}
 }
 
+// After a flush, a contender of either version waits until a holder of the other has learned
+// of its loss.
+func TestBothVersionsShareAGracePeriod(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	programs := [2]string{previousWorker.path(t), currentWorker.path(t)}
+	for i, order := range []string{"previous first", "current first"} {
+		t.Run(order, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t)
+			holder, contender := start(t, programs[i], server.Addr()), start(t, programs[1-i], server.Addr())
+			holder.do("1 lock plain a", "held")
+			contender.do("1 try plain a", "not acquired") // it has now seen the holder's marker
+			if err := server.Do(t.Context(), "FLUSHALL").Err(); err != nil {
+				t.Fatal(err)
+			}
+			contender.do("2 lock plain a", "held")
+			if !holder.hasReplied("1", "ended") {
+				t.Error("got two holders, want the first hold to end within the grace period")
+			}
+		})
+	}
+}
+
 // The old CLI finds no lock in an epoch marker and leaves it unchanged, also if it has the
-// field of WithReplicaAcks. It ignores a grace period.
+// field of WithReplicaAcks.
 func TestTheOldCLIIgnoresTheEpochMarker(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -67,7 +91,6 @@ func TestTheOldCLIIgnoresTheEpochMarker(t *testing.T) {
 			"deadlocks":                        "no deadlocks found",
 			"show " + epochMarker:              "not a lock",
 			"unlock " + epochMarker + " --yes": "not a lock",
-			"run a -n -- echo ran":             "ran\n",
 		} {
 			if got, _ := runCLI(cli, server, line); !strings.Contains(got, want) {
 				t.Errorf("%s with the marker %q: got %q, want %q in it", line, fields, got, want)

@@ -137,7 +137,7 @@ type shownLock struct {
 // stored format, which the library has no calls for.
 func TestTheCLIReadsEveryStoredFormat(t *testing.T) {
 	t.Parallel()
-	cli := build(t, "../../cmd/holdfast")
+	cli := currentCLI.path(t)
 	for format := 1; format <= currentFormat; format++ {
 		redistest.RunRow(t, fmt.Sprint("format ", format), func(t *testing.T) {
 			s := readSnapshot(t, format)

@@ -11,23 +11,25 @@ import (
 	shared "github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The previous release records no origin of a rate. Its worker's rate is 2.
+// Each version replaces the rate of the other's constructor, but not that of its SetRate.
+// The worker's rate is 2.
 func TestThePreviousReleaseSharesTheRateOfAConstructor(t *testing.T) {
 	t.Parallel()
 	z := &shared.Env{T: t, Server: redistest.Start(t)}
-	old, c := start(t, buildPreviousWorker(t), z.Server.Addr()), z.DirectClient()
+	old, c := start(t, previousWorker.path(t), z.Server.Addr()), z.DirectClient()
 	try := func(rate int, want error) {
 		t.Helper()
 		z.WantError("TryAcquire", c.RateLimiter("api", rate, time.Hour).TryAcquire(z.Ctx(), 1, 0), want)
 	}
 	old.do("1 lock rate api", "done")
-	try(2, nil) // adopts the limiter
-	try(3, nil)
 	try(1, holdfast.ErrNotAcquired)
+	try(9, nil)
 	old.do("2 lock rate api", "not acquired")
-	try(4, nil)
+	try(9, nil)
 	old.do("3 lock set-rate-of-3 api", "done")
 	try(9, holdfast.ErrNotAcquired)
+	z.WantError("SetRate", c.RateLimiter("api", 9, time.Hour).SetRate(z.Ctx(), 4, time.Hour), nil)
+	old.do("4 lock rate api", "done")
 }
 
 func TestTheOldCLIListsANewRateLimiterOnce(t *testing.T) {
