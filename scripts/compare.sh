@@ -2,17 +2,18 @@
 # Runs the scenarios of tests/progress with the library of a commit and with that of the
 # working tree, and fails if a class of caller is worse off with the latter.
 #
-#   scripts/compare.sh COMMIT [SEED...]
+#   scripts/compare.sh [COMMIT [SEED...]]
+#
+# A missing or empty COMMIT means the last release.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/build-flags.sh
 . scripts/build-flags.sh
 go=${GO:-go}
-if ! base=$(git rev-parse --quiet --verify --end-of-options "${1:-}^{commit}"); then
-	echo "usage: make compare BASE=<commit> [ONLY='<seed> ...'], with a commit of this clone" >&2
+if ! base=$(git rev-parse --quiet --verify --end-of-options "${1:-$(<api/release.txt)}^{commit}"); then
+	echo "usage: make compare [BASE=<commit>] [ONLY='<seed> ...'], with a commit of this clone" >&2
 	exit 2
 fi
-shift
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
@@ -24,15 +25,8 @@ for path in tests internal/redistest internal/faultproxy; do
 done
 # The scenarios do not need the conformance suite, which may use an API that the base lacks.
 rm "$scratch/base/tests/internal/fixture/conformance.go"
-if ! grep -q WithFailoverGrace "$scratch/base/options.go"; then # any option without an effect will do
-	sed s/WithFailoverGrace/WithRecoveryDelay/ tests/internal/fixture/grace.go >"$scratch/base/tests/internal/fixture/grace.go"
-fi
-if ! grep -qr --include='*.go' 'func WithLockDelay' "$scratch/base"; then
-	sed 's/holdfast.WithLockDelay(0)//' tests/internal/fixture/lock_delay.go >"$scratch/base/tests/internal/fixture/lock_delay.go"
-	rm "$scratch/base/tests/progress/interrupted_test.go"
-fi
 GOWORK=off "$go" -C "$scratch/base/tests" test -mod=mod -vet=off -c -o "$scratch/base.test" ./progress
 cd tests/progress
 "$go" test -vet=off -c -o "$scratch/new.test" .
 "$go" build -o "$scratch/compare" ./compare
-"$scratch/compare" "$scratch/base.test" "$scratch/new.test" "$@"
+"$scratch/compare" "$scratch/base.test" "$scratch/new.test" "${@:2}"

@@ -62,8 +62,7 @@
 // with waits from three turns upward. Redis is idle, but most seeds draw jitter, a sudden
 // rise in latency, one slow client or a busy connection pool. Each has a simple control:
 //
-//   - Single locks (from 50000) are compared with the last release that had no rules for
-//     a backlog; see "make compare".
+//   - Single locks (from 50000) are compared with the last release; see "make compare".
 //   - Multi locks (from 60000) are repeated with nested locks. They must serve nine
 //     tenths of the calls that those serve within half of the wait, and must not make
 //     more single locks fail.

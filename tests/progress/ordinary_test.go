@@ -215,7 +215,7 @@ func (r *run) checkAgainstNestedLocks(seed uint64, report Report) {
 	}
 }
 
-// The control for the ordinary loads without multi locks is an earlier release; see "make
+// The control for the ordinary loads without multi locks is the last release; see "make
 // test-progress".
 func TestMultiLocksServeOrdinaryLoadsAsNestedLocksDo(t *testing.T) {
 	redistest.Long(t) // TestAMultiLockWorksWithAShortWait in tests/multilock is quicker

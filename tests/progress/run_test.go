@@ -188,7 +188,7 @@ var lockDelay = os.Getenv("LOCK_DELAY")
 
 func (r *run) callDo(ctx context.Context, c *call, options []holdfast.AcquireOption) {
 	if lockDelay == "0" {
-		options = append(options, fixture.WithoutLockDelay...)
+		options = append(options, holdfast.WithLockDelay(0))
 	}
 	started := false
 	err := r.openNames(r.fleet[c.client], c.names).Do(ctx, func(context.Context) error {
