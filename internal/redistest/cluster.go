@@ -21,7 +21,7 @@ import (
 // slotCount is the number of hash slots of a cluster.
 const slotCount = 16384
 
-// clusterTimeout limits the startup of a cluster or a set of sentinels.
+// clusterTimeout limits the startup of a cluster, a replica or a set of sentinels.
 const clusterTimeout = 30 * time.Second
 
 // probeTimeout limits one round of queries to the nodes or sentinels. A round normally
@@ -37,7 +37,7 @@ type Cluster struct {
 	Nodes []*Server
 
 	ids       map[string]*Server // by node id
-	bus       *bus               // nil unless started by StartClusterVia
+	bus       *bus               // nil unless the cluster supports Isolate
 	mu        sync.Mutex
 	announced map[*Server]string // see Announce
 }

@@ -3,6 +3,7 @@ package redistest
 import (
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -25,17 +26,28 @@ func StartClusterVia(t testing.TB, via func(*Server) string, masters, replicas i
 	return c
 }
 
-// Isolate drops all further messages of the cluster bus from and to the node. Clients
-// and replication are not affected. The cluster must come from [StartClusterVia].
-func (c *Cluster) Isolate(node *Server) {
-	id, _ := c.id(node)
-	c.bus.isolated.Store(&isolatedNode{node, id})
+// LaunchPartitionableCluster is like [LaunchCluster], but supports [Cluster.Isolate].
+func LaunchPartitionableCluster(masters, replicas int, args ...string) (*Cluster, error) {
+	return launchCluster((*Server).Addr, masters, replicas, args)
+}
+
+// Isolate drops all further messages of the cluster bus between these nodes and the
+// others. It replaces any earlier partition, so a call without nodes ends it. Clients and
+// replication are not affected. The cluster must come from [StartClusterVia] or
+// [LaunchPartitionableCluster].
+func (c *Cluster) Isolate(nodes ...*Server) {
+	var ids []string
+	for _, node := range nodes {
+		id, _ := c.id(node)
+		ids = append(ids, id)
+	}
+	c.bus.isolate(slices.Clone(nodes), ids)
 }
 
 // reroute restarts the nodes, before they have met, with the addresses of their proxies.
 // Redis 6.2 cannot change them completely at run time.
 func (c *Cluster) reroute(via func(*Server) string) error {
-	c.bus = &bus{ports: map[*Server]int{}}
+	c.bus = &bus{ports: map[*Server]int{}, links: map[*busLink]struct{}{}}
 	for _, node := range c.Nodes {
 		if err := c.bus.listen(node); err != nil {
 			return err
@@ -53,13 +65,20 @@ func (c *Cluster) reroute(via func(*Server) string) error {
 type bus struct {
 	ports     map[*Server]int
 	listeners []net.Listener
-	isolated  atomic.Pointer[isolatedNode]
 	tasks     sync.WaitGroup
+
+	mu          sync.Mutex // guards the fields below
+	isolated    []*Server
+	isolatedIDs []string
+	links       map[*busLink]struct{}
 }
 
-type isolatedNode struct {
-	server *Server
-	id     string
+// A busLink is a connection that one node has opened to another.
+type busLink struct {
+	conn   net.Conn
+	fromID string
+	to     *Server
+	cut    atomic.Bool // once set, the link never forwards again
 }
 
 // The header of a bus message has the sender's node ID at these offsets.
@@ -97,16 +116,49 @@ func (b *bus) relay(in net.Conn, to *Server) {
 		return
 	}
 	defer out.Close()
-	cut := func() bool {
-		node := b.isolated.Load()
-		return node != nil && (node.server == to || node.id == string(header[senderStart:]))
-	}
+	link := &busLink{conn: in, fromID: string(header[senderStart:]), to: to}
+	b.add(link)
+	defer b.remove(link)
 	b.tasks.Go(func() {
 		defer in.Close()
-		_, _ = io.Copy(lossyWriter{in, cut}, out)
+		_, _ = io.Copy(lossyWriter{in, link.cut.Load}, out)
 	})
-	if _, err := (lossyWriter{out, cut}).Write(header); err == nil {
-		_, _ = io.Copy(lossyWriter{out, cut}, in)
+	forward := lossyWriter{out, link.cut.Load}
+	if _, err := forward.Write(header); err == nil {
+		_, _ = io.Copy(forward, in)
+	}
+}
+
+func (b *bus) add(link *busLink) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	link.cut.Store(b.separatesLocked(link))
+	b.links[link] = struct{}{}
+}
+
+func (b *bus) remove(link *busLink) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.links, link)
+}
+
+func (b *bus) separatesLocked(link *busLink) bool {
+	return slices.Contains(b.isolatedIDs, link.fromID) != slices.Contains(b.isolated, link.to)
+}
+
+// isolate cuts the links between the nodes and all others. It closes those that only an
+// earlier partition cut, so that their nodes reconnect: such a link may have lost part of
+// a message.
+func (b *bus) isolate(nodes []*Server, ids []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.isolated, b.isolatedIDs = nodes, ids
+	for link := range b.links {
+		if b.separatesLocked(link) {
+			link.cut.Store(true)
+		} else if link.cut.Load() {
+			_ = link.conn.Close()
+		}
 	}
 }
 
