@@ -24,7 +24,6 @@ type deployment struct {
 	register *redistest.Server
 	replicas int // of each primary
 	failover bool
-	bus      bus // of a cluster in a failover round
 
 	mu    sync.Mutex
 	links map[string]map[string]*faultproxy.Proxy // worker -> server's address -> proxy
@@ -74,10 +73,13 @@ func startDeployment(r round) (d *deployment, err error) {
 		if !r.Lossy {
 			args = append(args, "--cluster-replica-no-failover", "yes")
 		}
-		if r.Failover { // the other shards keep serving and keep their replicas
+		launch := redistest.LaunchCluster
+		if r.Failover {
+			launch = redistest.LaunchPartitionableCluster
+			// The other shards keep serving and keep their replicas.
 			args = append(args, "--cluster-require-full-coverage", "no", "--cluster-allow-replica-migration", "no")
 		}
-		d.cluster, err = redistest.LaunchCluster(3, d.replicas, args...)
+		d.cluster, err = launch(3, d.replicas, args...)
 	default:
 		err = fmt.Errorf("unknown topology %q", r.Topology)
 	}
@@ -119,7 +121,6 @@ func (d *deployment) close() {
 		d.sentinel.Close()
 	case d.cluster != nil:
 		d.cluster.Close()
-		d.bus.close()
 	}
 	for _, server := range d.members {
 		server.Close()

@@ -37,7 +37,7 @@ func (d *deployment) prepareFailovers() error {
 	ctx, cancel := context.WithTimeout(context.Background(), recoveryLimit)
 	defer cancel()
 	if d.cluster != nil {
-		return errors.Join(d.bus.open(ctx, d.cluster.Nodes), setNodeTimeout(ctx, nodeTimeout, d.cluster.Nodes...))
+		return setNodeTimeout(ctx, nodeTimeout, d.cluster.Nodes...)
 	}
 	if d.sentinel == nil {
 		return nil
@@ -197,7 +197,9 @@ func (d *deployment) isolate(ctx context.Context, minority ...*redistest.Server)
 			err = errors.Join(err, adminDo(ctx, node, "ACL", "SETUSER", sentinelUser, permissions).Err())
 		}
 	}
-	d.bus.split(minority)
+	if d.cluster != nil {
+		d.cluster.Isolate(minority...)
+	}
 	return err
 }
 
@@ -374,8 +376,7 @@ func (d *deployment) restartEmpty(node, primary *redistest.Server) error {
 func (d *deployment) restart(node, primary *redistest.Server) error {
 	switch {
 	case d.cluster != nil:
-		return node.Restart("--cluster-announce-bus-port", d.bus.port(node), "--cluster-node-timeout",
-			fmt.Sprint(nodeTimeout.Milliseconds()))
+		return node.Restart("--cluster-node-timeout", fmt.Sprint(nodeTimeout.Milliseconds()))
 	case node == primary:
 		return node.Restart("--replicaof", "no", "one")
 	}
