@@ -1,6 +1,7 @@
-// Package redistest runs real Redis servers for tests: a single server, a cluster, or a
-// master with replicas and three sentinels. Each server is a separate process with its
-// own directory and port on 127.0.0.1, so tests may run in parallel.
+// Package redistest runs real Redis servers for tests and benchmarks: a single server, a
+// cluster, a master with a replica, or a master with replicas and three sentinels. Each
+// server is a separate process with its own directory and port on 127.0.0.1, so tests may
+// run in parallel.
 //
 // The binary is redis-server from PATH, or the one that the environment
 // variable HOLDFAST_REDIS_SERVER names. Without one a test is skipped, except in

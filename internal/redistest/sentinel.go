@@ -104,8 +104,7 @@ func (s *Sentinel) launch(via func(*Server) string, args []string) (err error) {
 	}
 	s.firstAddr = via(s.Nodes[0])
 	err = concurrently(len(s.Nodes)-1, func(i int) (err error) {
-		replica := append([]string{"--replicaof", "127.0.0.1", portOf(s.firstAddr)}, args...)
-		s.Nodes[1+i], err = Launch(replica...)
+		s.Nodes[1+i], err = launchReplica(s.firstAddr, args)
 		return err
 	})
 	if err != nil {
