@@ -62,11 +62,11 @@ func compareWithPlainLock(name string, c comparison, runVariant, runControl func
 // empty server. It denies RESTORE, so that the plain lock uses a script like all other
 // types.
 func (b *bench) rateWithoutRestore(ctx context.Context, work func(*holdfastLocker) []operation) (_ float64, err error) {
-	if err := errors.Join(flush(ctx, b.redis.addr), setACL(ctx, b.redis.addr, "-restore")); err != nil {
+	if err := errors.Join(flush(ctx, b.redis.Addr()), setACL(ctx, b.redis.Addr(), "-restore")); err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, setACL(context.WithoutCancel(ctx), b.redis.addr, "+restore")) }()
-	l, err := openHoldfast(b.redis.addr, lease)
+	defer func() { err = errors.Join(err, setACL(context.WithoutCancel(ctx), b.redis.Addr(), "+restore")) }()
+	l, err := openHoldfast(b.redis.Addr(), lease)
 	if err != nil {
 		return 0, err
 	}

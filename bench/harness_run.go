@@ -2,12 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // lease is the lease of every lock, unless a workload specifies another.
@@ -167,14 +171,14 @@ var workloads = append([]workload{
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {
-	settings    settings
-	redis       *server
-	jvm         *jvm      // runs Redisson
-	servers     []*server // of quorum locks
-	nodes       []*server // of the cluster
-	replication []*server // a primary and its replica
-	baselineDir string    // contains the program of baselinePeer
-	progress    io.Writer
+	settings         settings
+	redis            *redistest.Server
+	jvm              *jvm                // runs Redisson
+	servers          []*redistest.Server // of quorum locks
+	masters          *redistest.Cluster
+	primary, replica *redistest.Server
+	baselineDir      string // contains the program of baselinePeer
+	progress         io.Writer
 }
 
 // measure runs each workload for several rounds. The peers take turns within a round, and
@@ -210,11 +214,28 @@ func (b *bench) measure(ctx context.Context, chosen []workload, peers []peer) (*
 
 // once measures one workload for one peer, after flushing Redis and collecting garbage.
 func (b *bench) once(ctx context.Context, w workload, p peer) ([]reading, error) {
-	if err := flush(ctx, b.redis.addr); err != nil {
+	if err := flush(ctx, b.redis.Addr()); err != nil {
 		return nil, err
 	}
 	runtime.GC()
 	return w.run(ctx, b, p)
+}
+
+// cluster empties the cluster of three masters, which starts when first needed. It returns
+// the nodes' addresses, separated by commas.
+func (b *bench) cluster(ctx context.Context) (_ string, err error) {
+	if b.masters == nil {
+		// This is Redis's default. With redistest's, the nodes would exchange more pings,
+		// and a stall would take the cluster down.
+		if b.masters, err = redistest.LaunchCluster(3, 0, "--cluster-node-timeout", "15000"); err != nil {
+			return "", err
+		}
+	}
+	addrs := b.masters.Addrs()
+	for _, addr := range addrs {
+		err = errors.Join(err, flush(ctx, addr))
+	}
+	return strings.Join(addrs, ","), err
 }
 
 // stop stops the JVM and the additional servers, and removes the baseline program.
@@ -222,8 +243,15 @@ func (b *bench) stop() {
 	if b.jvm != nil {
 		b.jvm.stop()
 	}
-	for _, s := range slices.Concat(b.servers, b.nodes, b.replication) {
-		s.stop()
+	for _, s := range b.servers {
+		s.Close()
+	}
+	if b.masters != nil {
+		b.masters.Close()
+	}
+	if b.primary != nil {
+		b.replica.Close()
+		b.primary.Close()
 	}
 	_ = os.RemoveAll(b.baselineDir) // does nothing for an empty path
 }

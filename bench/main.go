@@ -7,7 +7,7 @@
 //   - workload_*.go: what is measured. The list of all workloads is in harness_run.go.
 //   - peer*.go: an adapter for each library under comparison.
 //   - harness_*.go: rounds, concurrent callers, child processes and the delaying relay.
-//   - redis_*.go: the servers that a run starts, and their statistics.
+//   - redis_*.go: the servers' statistics and CPU limit. Package redistest starts them.
 //   - report*.go: the table, the JSON file and the charts.
 //
 // # Libraries
@@ -288,8 +288,7 @@
 // uses tryLock with the same wait.
 //
 //   - do/server uses one server.
-//   - do/cluster uses three primaries, which share the CPUs with the callers. It needs
-//     Redis 7.
+//   - do/cluster uses three primaries, which share the CPUs with the callers.
 //   - do/telemetry alternates holdfast with and without the OpenTelemetry SDK. All
 //     metrics are recorded, under one name set by WithMetricNames. 1% of the traces are
 //     sampled and batched. Nothing is exported.
@@ -400,6 +399,8 @@ import (
 	"runtime/pprof"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 func main() {
@@ -491,12 +492,12 @@ func run(ctx context.Context, args []string, out, errs io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	redis, err := startServer(ctx)
+	redis, err := redistest.Launch()
 	if err != nil {
 		return err
 	}
-	defer redis.stop()
-	onMachine, err := describeMachine(redis.addr)
+	defer redis.Close()
+	onMachine, err := describeMachine(redis.Addr())
 	if err != nil {
 		return err
 	}

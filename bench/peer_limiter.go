@@ -135,7 +135,7 @@ func repeat(ctx context.Context, callers []operation, n int) error {
 
 func (b *bench) runJVMLoad(addr string, load limiterLoad) (r limiterResult, err error) {
 	client := "bench"
-	if addr != b.redis.addr {
+	if addr != b.redis.Addr() {
 		client = "limiter"
 		if _, err := b.jvm.call(map[string]any{"op": "open", "client": client, "defaults": true, "addresses": redisURLs(addr)}); err != nil {
 			return r, err
@@ -160,6 +160,6 @@ func (b *bench) warmUpLimiter(ctx context.Context) error {
 	b.jvm.limited = true
 	load := sparePermits(limiterCallers, 1)
 	load.Window = 15 * b.settings.Window
-	_, err := b.runJVMLoad(b.redis.addr, load)
-	return errors.Join(err, flush(ctx, b.redis.addr))
+	_, err := b.runJVMLoad(b.redis.Addr(), load)
+	return errors.Join(err, flush(ctx, b.redis.Addr()))
 }

@@ -61,7 +61,7 @@ func (b *bench) redisson(kind string, callers int) (float64, error) {
 
 // redissonDo measures the equivalent of Do on the run's server or on the cluster.
 func (b *bench) redissonDo(addr string) (float64, error) {
-	if addr == b.redis.addr {
+	if addr == b.redis.Addr() {
 		return b.redisson("do", doCallers)
 	}
 	if err := b.startJVM(); err != nil {
@@ -86,7 +86,7 @@ func (b *bench) openRedissonWithReplica() error {
 	}
 	_, err := b.jvm.call(map[string]any{
 		"op": "open", "client": replicaClient, "defaults": true,
-		"addresses": redisURLs(b.primary().addr), "replicas": redisURLs(b.replica().addr),
+		"addresses": redisURLs(b.primary.Addr()), "replicas": redisURLs(b.replica.Addr()),
 	})
 	if err != nil {
 		return err
@@ -121,14 +121,14 @@ func (b *bench) openJVMFleet(ctx context.Context, args FleetArgs) (fleet, error)
 
 // warmUpWaiting has the JVM compile Redisson's code for waiting, which pairs never run.
 func (b *bench) warmUpWaiting(ctx context.Context) error {
-	f, err := b.jvm.openFleet(FleetArgs{Addr: b.redis.addr, Clients: 8, CallersEach: 2, Names: 4, Work: criticalSection})
+	f, err := b.jvm.openFleet(FleetArgs{Addr: b.redis.Addr(), Clients: 8, CallersEach: 2, Names: 4, Work: criticalSection})
 	if err != nil {
 		return err
 	}
 	started := f.start()
 	time.Sleep(10 * b.settings.Window)
 	_, stopped := f.stop()
-	return errors.Join(started, stopped, flush(ctx, b.redis.addr))
+	return errors.Join(started, stopped, flush(ctx, b.redis.Addr()))
 }
 
 func (j *jvm) openFleet(args FleetArgs) (fleet, error) {
@@ -178,7 +178,7 @@ func (b *bench) startJVM() (err error) {
 	j.ended = make(chan struct{})
 	go j.readReplies(out)
 	b.jvm = j
-	if _, err := j.call(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": redisURLs(b.redis.addr)}); err != nil {
+	if _, err := j.call(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": redisURLs(b.redis.Addr())}); err != nil {
 		return err
 	}
 	_, err = j.pairs("bench", "lock", 16, 5*b.settings.Window)

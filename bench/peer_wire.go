@@ -16,7 +16,7 @@ var wirePeer = peer{name: "the wire", upperBound: true, pairs: wirePairs}
 // wirePairs uses one connection. A single caller reads its own replies, and several
 // callers pipeline their commands, which is the faster way in each case.
 func wirePairs(ctx context.Context, b *bench, callers int) (_ float64, err error) {
-	w, err := openWire(ctx, b.redis.addr)
+	w, err := openWire(ctx, b.redis.Addr())
 	if err != nil {
 		return 0, err
 	}

@@ -40,7 +40,7 @@ func admissionReadings(burst worker.Burst, r worker.BurstResult) []reading {
 func runAdmission(ctx context.Context, b *bench, p peer, burst worker.Burst) (_ []reading, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	relay, addr, err := startRelay(ctx, b.redis.addr, admissionRoundTrip)
+	relay, addr, err := startRelay(ctx, b.redis.Addr(), admissionRoundTrip)
 	if err != nil {
 		return nil, err
 	}

@@ -127,7 +127,7 @@ func (c contention) window(s settings) time.Duration {
 }
 
 func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error) {
-	args := FleetArgs{Peer: p.name, Addr: b.redis.addr, Type: c.typ.name, Clients: c.clients, CallersEach: c.callersEach, Names: c.names, Work: criticalSection}
+	args := FleetArgs{Peer: p.name, Addr: b.redis.Addr(), Type: c.typ.name, Clients: c.clients, CallersEach: c.callersEach, Names: c.names, Work: criticalSection}
 	if c.slow {
 		args.Work = slowSection
 	}

@@ -27,7 +27,7 @@ var (
 // doCalls measure the call that the README recommends, as a service makes it.
 func doCalls() []workload {
 	server := func(ctx context.Context, b *bench, p peer) ([]reading, error) {
-		rate, err := b.doRate(ctx, p, b.redis.addr)
+		rate, err := b.doRate(ctx, p, b.redis.Addr())
 		return []reading{{doOnServer, rate}}, err
 	}
 	cluster := func(ctx context.Context, b *bench, p peer) ([]reading, error) {
@@ -39,7 +39,7 @@ func doCalls() []workload {
 		return []reading{{doOnCluster, rate}}, err
 	}
 	withoutTelemetry := func(ctx context.Context, b *bench) (float64, error) {
-		return b.doRate(ctx, holdfastPeer, b.redis.addr)
+		return b.doRate(ctx, holdfastPeer, b.redis.Addr())
 	}
 	return []workload{
 		{name: "do/server", rounds: everyRound, fits: anyLibrary, run: server},
@@ -69,7 +69,7 @@ func doRateWithTelemetry(ctx context.Context, b *bench) (_ float64, err error) {
 		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(0.01))),
 		sdktrace.WithBatcher(tracetest.NewNoopExporter()))
 	defer func() { err = errors.Join(err, meters.Shutdown(ctx), tracers.Shutdown(ctx)) }()
-	l, err := openHoldfastWith(b.redis.addr, lease,
+	l, err := openHoldfastWith(b.redis.Addr(), lease,
 		holdfast.WithMeterProvider(meters),
 		holdfast.WithMetricNames(func(string) string { return "orders" }),
 		holdfast.WithTracerProvider(tracers))

@@ -33,7 +33,7 @@ type groupCaller struct {
 // runGroupCallers measures one window. The last caller must have the last client. It
 // returns no turns if the measurement is invalid.
 func (b *bench) runGroupCallers(ctx context.Context, p peer, names int, callers []groupCaller, window time.Duration) ([]Turn, span, error) {
-	args := FleetArgs{Addr: b.redis.addr, Clients: callers[len(callers)-1].Client + 1, CallersEach: 1, Names: names}
+	args := FleetArgs{Addr: b.redis.Addr(), Clients: callers[len(callers)-1].Client + 1, CallersEach: 1, Names: names}
 	f, err := b.openGroupFleet(ctx, p, args, callers)
 	if err != nil {
 		return nil, span{}, err

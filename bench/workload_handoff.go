@@ -29,12 +29,12 @@ const handoffTimeout = 15 * time.Second
 func runHandoff(ctx context.Context, b *bench, p peer) (_ []reading, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*b.settings.Window+handoffTimeout)
 	defer cancel()
-	local, err := p.open(b.redis.addr, lease)
+	local, err := p.open(b.redis.Addr(), lease)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, local.Close()) }()
-	remote, err := startChild(ctx, OpenArgs{Peer: p.name, Addr: b.redis.addr, Lease: lease})
+	remote, err := startChild(ctx, OpenArgs{Peer: p.name, Addr: b.redis.Addr(), Lease: lease})
 	if err != nil {
 		return nil, err
 	}

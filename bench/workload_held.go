@@ -33,7 +33,7 @@ func runHeldLocks(ctx context.Context, b *bench, p peer) ([]reading, error) {
 	s := b.settings
 	ctx, cancel := context.WithTimeout(ctx, 3*s.HeldLease+2*time.Minute)
 	defer cancel()
-	c, err := startChild(ctx, OpenArgs{Peer: p.name, Addr: b.redis.addr, Lease: s.HeldLease})
+	c, err := startChild(ctx, OpenArgs{Peer: p.name, Addr: b.redis.Addr(), Lease: s.HeldLease})
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ var (
 var hotLock = workload{name: "hot", rounds: everyRound, fits: anyGoLibrary, run: runHotLock}
 
 func runHotLock(ctx context.Context, b *bench, p peer) (_ []reading, err error) {
-	l, err := p.open(b.redis.addr, lease)
+	l, err := p.open(b.redis.Addr(), lease)
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func latencies() (all []workload) {
 }
 
 func latency(ctx context.Context, b *bench, p peer, at location, callers int) (readings []reading, err error) {
-	addr := b.redis.addr
+	addr := b.redis.Addr()
 	if at == sameZone {
 		relay, relayAddr, err := startRelay(ctx, addr, zoneRoundTrip)
 		if err != nil {

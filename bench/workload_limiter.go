@@ -66,7 +66,7 @@ func limiterWorkload(name string, rounds func(settings) int, measure func(contex
 				return nil, err
 			}
 		}
-		server, err := openStats(b.redis.addr)
+		server, err := openStats(b.redis.Addr())
 		defer server.close()
 		if err != nil {
 			return nil, err
@@ -83,7 +83,7 @@ func (t limiterThroughput) figures() (rate, cpu figure) {
 }
 
 func (t limiterThroughput) run(ctx context.Context, b *bench, p peer, server *stats) ([]reading, error) {
-	addr, load := b.redis.addr, t.load
+	addr, load := b.redis.Addr(), t.load
 	load.WarmUp, load.Window = b.settings.Window/4, b.settings.Window
 	if t.far {
 		relay, relayAddr, err := startRelay(ctx, addr, limiterRoundTrip)
@@ -130,7 +130,7 @@ func runSaturatedLimiter(ctx context.Context, b *bench, p peer, server *stats) (
 		time.Sleep(load.Window)
 		after, afterErr = server.read()
 	})
-	result, err := b.runLoad(ctx, p, b.redis.addr, load)
+	result, err := b.runLoad(ctx, p, b.redis.Addr(), load)
 	sampler.Wait()
 	if err := errors.Join(beforeErr, err, afterErr); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func allowanceUsed(load limiterLoad, times []time.Duration) (grants int, share f
 // runs one round, because that takes long and the size varies little.
 func limiterMemory(callers int) workload {
 	measure := func(ctx context.Context, b *bench, p peer, server *stats) ([]reading, error) {
-		result, err := b.runLoad(ctx, p, b.redis.addr, limiterLoad{
+		result, err := b.runLoad(ctx, p, b.redis.Addr(), limiterLoad{
 			Callers: callers, Names: 1, Rate: 2 * memoryGrants, Interval: 24 * time.Hour, Outcome: granted,
 			CallsEach: memoryGrants / b.settings.Shrink / callers,
 		})

@@ -60,13 +60,13 @@ func (o outsider) run(ctx context.Context, b *bench, p peer) ([]reading, error) 
 	if err != nil {
 		return nil, err
 	}
-	inside, err := openLocalFleet(ctx, FleetArgs{Peer: subject, Addr: b.redis.addr, Type: plainLock.name, Clients: insiders, CallersEach: 1, Names: 1, Work: criticalSection})
+	inside, err := openLocalFleet(ctx, FleetArgs{Peer: subject, Addr: b.redis.Addr(), Type: plainLock.name, Clients: insiders, CallersEach: 1, Names: 1, Work: criticalSection})
 	if err != nil {
 		_, closeErr := outside.stop()
 		return nil, errors.Join(err, closeErr)
 	}
 	callers := mixedFleet{inside, outside}
-	measured, _, _, err := observe(callers, b.redis.addr, b.settings.OutsiderWarmUp, b.settings.OutsiderWindow)
+	measured, _, _, err := observe(callers, b.redis.Addr(), b.settings.OutsiderWarmUp, b.settings.OutsiderWindow)
 	turns, failures := callers.stop()
 	if err := errors.Join(err, checkExclusion(turns, plainLock, measured.to)); err != nil {
 		return nil, errors.Join(err, failures)
@@ -76,10 +76,10 @@ func (o outsider) run(ctx context.Context, b *bench, p peer) ([]reading, error) 
 
 func (o outsider) open(ctx context.Context, b *bench, p peer) (fleet, error) {
 	if isRedisson(p) {
-		return b.openJVMFleet(ctx, FleetArgs{Addr: b.redis.addr, Clients: 1, CallersEach: 1, Names: 1, Work: criticalSection})
+		return b.openJVMFleet(ctx, FleetArgs{Addr: b.redis.Addr(), Clients: 1, CallersEach: 1, Names: 1, Work: criticalSection})
 	}
 	o.caller.Name, o.caller.Work = contendedName(0), criticalSection
-	c, err := b.startWorker(ctx, p, b.redis.addr)
+	c, err := b.startWorker(ctx, p, b.redis.Addr())
 	return workerFleet{c, o.caller}, err
 }
 

@@ -121,7 +121,7 @@ func (o overload) run(ctx context.Context, b *bench, p peer) (readings []reading
 		if failure != nil {
 			failure = fmt.Errorf("%s: %w", typ.title, failure)
 		}
-		readings, err = append(readings, values...), errors.Join(err, failure, flush(ctx, b.redis.addr))
+		readings, err = append(readings, values...), errors.Join(err, failure, flush(ctx, b.redis.Addr()))
 	}
 	return readings, err
 }
@@ -155,7 +155,7 @@ type overloadRun struct {
 // offer offers the load to the fleet that open returns, and checks exclusion. If only some
 // calls have failed, it returns both a result and an error.
 func (o overload) offer(ctx context.Context, b *bench, typ lockType, open func(FleetArgs, []arrival) (fleet, error)) (*overloadRun, error) {
-	relay, addr, err := startRelay(ctx, b.redis.addr, o.roundTrip)
+	relay, addr, err := startRelay(ctx, b.redis.Addr(), o.roundTrip)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (o overload) offer(ctx context.Context, b *bench, typ lockType, open func(F
 	if err != nil {
 		return nil, err
 	}
-	measured, before, after, err := observe(callers, b.redis.addr, warmUp, window)
+	measured, before, after, err := observe(callers, b.redis.Addr(), warmUp, window)
 	turns, failures := callers.stop()
 	if err := errors.Join(err, checkExclusion(turns, typ, measured.to)); err != nil {
 		return nil, errors.Join(err, failures)

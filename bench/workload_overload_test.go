@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // Every library receives the same calls, in time order, and each period has exactly the
@@ -25,13 +27,13 @@ func TestArrivalsAreRepeatableAndMatchTheLoad(t *testing.T) {
 
 // A quick run ends before any wait times out, so it does not cover this.
 func TestAWaitThatTimesOutIsNotAFailure(t *testing.T) {
-	redis, err := startServer(t.Context())
+	redis, err := redistest.Launch()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer redis.stop()
+	defer redis.Close()
 	for _, p := range []peer{holdfastPeer, redislockPeer, redsyncPeer} {
-		l, err := p.tuned(redis.addr)
+		l, err := p.tuned(redis.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}

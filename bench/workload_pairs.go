@@ -18,7 +18,7 @@ func pairs(callers int) workload {
 			rate, err := p.pairs(ctx, b, callers)
 			return []reading{{f, rate}}, err
 		}
-		l, err := p.open(b.redis.addr, lease)
+		l, err := p.open(b.redis.Addr(), lease)
 		if err != nil {
 			return nil, err
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // quorumServers is the number of independent servers of a quorum lock.
@@ -36,15 +38,15 @@ func quorumPairs(callers int) workload {
 // addresses.
 func (b *bench) quorum(ctx context.Context) (addrs []string, err error) {
 	for len(b.servers) < quorumServers {
-		s, err := startServer(ctx)
+		s, err := redistest.Launch()
 		if err != nil {
 			return nil, err
 		}
 		b.servers = append(b.servers, s)
 	}
 	for _, s := range b.servers {
-		addrs = append(addrs, s.addr)
-		err = errors.Join(err, flush(ctx, s.addr))
+		addrs = append(addrs, s.Addr())
+		err = errors.Join(err, flush(ctx, s.Addr()))
 	}
 	return addrs, err
 }

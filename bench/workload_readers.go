@@ -25,12 +25,12 @@ var manyReaders = workload{name: "readers", rounds: everyRound, fits: isSubject,
 func runManyReaders(ctx context.Context, b *bench, _ peer) (_ []reading, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	writerClient, err := openHoldfast(b.redis.addr, lease)
+	writerClient, err := openHoldfast(b.redis.Addr(), lease)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, writerClient.Close()) }()
-	readerClient, err := openHoldfast(b.redis.addr, lease)
+	readerClient, err := openHoldfast(b.redis.Addr(), lease)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func runManyReaders(ctx context.Context, b *bench, _ peer) (_ []reading, err err
 	if err := errors.Join(failures...); err != nil {
 		return nil, err
 	}
-	server, err := openStats(b.redis.addr)
+	server, err := openStats(b.redis.Addr())
 	if err != nil {
 		return nil, err
 	}

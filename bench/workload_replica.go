@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A safeguard is a combination of holdfast's options against failover and data loss.
@@ -74,6 +75,29 @@ func replicaPairs(callers int) workload {
 	return workload{name: fmt.Sprintf("replica/%d", callers), rounds: everyRound, fits: holdfastOrRedisson, run: run}
 }
 
+// startReplication starts a primary and its replica unless they are running, and starts
+// the recovery delays. These servers are never flushed, because that would restart the
+// delays.
+func (b *bench) startReplication(ctx context.Context) (err error) {
+	if b.primary != nil {
+		return nil
+	}
+	if b.primary, b.replica, err = redistest.LaunchWithReplica(); err != nil {
+		return err
+	}
+	// Each number of acknowledgements has its own delay. Check starts them together.
+	for _, s := range safeguards {
+		l, err := b.openWithSafeguard(s)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(l.(*holdfastLocker).client.Check(ctx), l.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // compareSafeguards measures every safeguard. Each round starts with a different one.
 func (b *bench) compareSafeguards(ctx context.Context, callers, round int) (values []reading, err error) {
 	results := make([]replicaResult, len(safeguards))
@@ -126,7 +150,7 @@ func (b *bench) openWithSafeguard(s safeguard) (locker, error) {
 	if s.delay {
 		opts = append(opts, holdfast.WithRecoveryDelay(b.settings.RecoveryDelay))
 	}
-	return openHoldfastWith(b.primary().addr, b.settings.RecoveryDelay, opts...)
+	return openHoldfastWith(b.primary.Addr(), b.settings.RecoveryDelay, opts...)
 }
 
 // redissonWithReplica reports Redisson in the rows in which holdfast also waits for the
@@ -160,7 +184,7 @@ func (b *bench) redissonWithReplica(callers int) (values []reading, err error) {
 // pairsPerWait divides the number of pairs that run returns by the WAIT commands that the
 // primary executed meanwhile. It returns 0 if there were none.
 func (b *bench) pairsPerWait(run func() (pairs float64, err error)) (float64, error) {
-	s, err := openStats(b.primary().addr)
+	s, err := openStats(b.primary.Addr())
 	defer s.close()
 	if err != nil {
 		return 0, err

@@ -20,7 +20,7 @@ var (
 
 // requestCost measures one call in a service that is mostly idle.
 func requestCost(ctx context.Context, b *bench, p peer) (_ []reading, err error) {
-	l, err := p.tuned(b.redis.addr)
+	l, err := p.tuned(b.redis.Addr())
 	if err != nil {
 		return nil, err
 	}

@@ -55,12 +55,12 @@ type pairCost struct {
 
 // measurePairCost runs uncontended pairs with a new client that has the given options.
 func (b *bench) measurePairCost(ctx context.Context, callers int, opts []holdfast.Option) (_ pairCost, err error) {
-	server, err := openStats(b.redis.addr)
+	server, err := openStats(b.redis.Addr())
 	defer server.close()
 	if err != nil {
 		return pairCost{}, err
 	}
-	l, err := openHoldfastWith(b.redis.addr, lease, opts...)
+	l, err := openHoldfastWith(b.redis.Addr(), lease, opts...)
 	if err != nil {
 		return pairCost{}, err
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 const (
@@ -116,12 +117,12 @@ func sinceStall(step int) float64 { return float64(step-stallStart) * stallStep.
 
 func (s stall) run(ctx context.Context, b *bench, p peer) (_ []reading, err error) {
 	load, step := b.settings.Stall, b.settings.StallStep
-	addr, servers, percent := b.redis.addr, []*server{b.redis}, load.ServerCPU
+	addr, servers, percent := b.redis.Addr(), []*redistest.Server{b.redis}, load.ServerCPU
 	if s.on == onCluster {
 		if addr, err = b.cluster(ctx); err != nil {
 			return nil, err
 		}
-		servers, percent = b.nodes, load.MasterCPU
+		servers, percent = b.masters.Nodes, load.MasterCPU
 	}
 	throttler, err := spawn(ctx)
 	if err != nil {
@@ -144,7 +145,7 @@ func (s stall) run(ctx context.Context, b *bench, p peer) (_ []reading, err erro
 	}}
 	f := &throttledFleet{fleet: callers, throttler: throttler, step: step, limit: ThrottleArgs{Percent: percent}}
 	for _, server := range servers {
-		f.limit.PIDs = append(f.limit.PIDs, server.cmd.Process.Pid)
+		f.limit.PIDs = append(f.limit.PIDs, server.PID())
 	}
 	sampled, before, after, err := observe(f, addr, stallWarm*step, (stallSampled-stallWarm)*step)
 	turns, closeErr := f.stop()

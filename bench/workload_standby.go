@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/bench/internal/worker"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 const (
@@ -42,19 +43,19 @@ func runStandby(ctx context.Context, b *bench, p peer, names int) ([]reading, er
 	// The timeout kills the children, which fails any call to them that is stuck.
 	ctx, cancel := context.WithTimeout(ctx, electionTimeout+s.StandbySettle+2*s.StandbyWindow+time.Minute)
 	defer cancel()
-	redis, err := startServer(ctx, "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
+	redis, err := redistest.Launch("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0")
 	if err != nil {
 		return nil, err
 	}
-	defer redis.stop()
-	server, err := openStats(redis.addr)
+	defer redis.Close()
+	server, err := openStats(redis.Addr())
 	defer server.close()
 	if err != nil {
 		return nil, err
 	}
 	var candidates standbyGroup
 	for range standbyProcesses {
-		c, err := b.startWorker(ctx, p, redis.addr)
+		c, err := b.startWorker(ctx, p, redis.Addr())
 		if err != nil {
 			return nil, err
 		}

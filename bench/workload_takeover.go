@@ -38,7 +38,7 @@ func (t takeover) run(ctx context.Context, b *bench, p peer) (readings []reading
 	// The timeout kills the children, which fails any call to them that is stuck.
 	ctx, cancel := context.WithTimeout(ctx, 3*(s.StandbySettle+takeoverTimeout))
 	defer cancel()
-	server, err := openStats(b.redis.addr)
+	server, err := openStats(b.redis.Addr())
 	defer server.close()
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (t takeover) run(ctx context.Context, b *bench, p peer) (readings []reading
 		defer c.stop()
 		g = append(g, c)
 	}
-	args := CandidateArgs{Peer: p.name, Addr: b.redis.addr, Names: names, Through: t, Poll: s.TakeoverPoll}
+	args := CandidateArgs{Peer: p.name, Addr: b.redis.Addr(), Names: names, Through: t, Poll: s.TakeoverPoll}
 	if _, err := callAll[struct{}](g, "OpenCandidates", args); err != nil {
 		return nil, err
 	}

@@ -22,12 +22,12 @@ func runManyWaiters(ctx context.Context, b *bench, p peer) ([]reading, error) {
 	s := b.settings
 	ctx, cancel := context.WithTimeout(ctx, s.WaiterRampUp+4*s.Window+2*time.Minute)
 	defer cancel()
-	holder, err := p.open(b.redis.addr, lease)
+	holder, err := p.open(b.redis.Addr(), lease)
 	if err != nil {
 		return nil, err
 	}
 	defer holder.Close()
-	c, err := startChild(ctx, OpenArgs{Peer: p.name, Addr: b.redis.addr, Lease: lease})
+	c, err := startChild(ctx, OpenArgs{Peer: p.name, Addr: b.redis.Addr(), Lease: lease})
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func runManyWaiters(ctx context.Context, b *bench, p peer) ([]reading, error) {
 	if err := c.call("StartWaiters", WaiterArgs{Waiters: s.Waiters, RampUp: s.WaiterRampUp}, &memory); err != nil {
 		return nil, err
 	}
-	server, err := openStats(b.redis.addr)
+	server, err := openStats(b.redis.Addr())
 	if err != nil {
 		return nil, err
 	}
