@@ -443,7 +443,7 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	set.Float64Var(&f.seconds, "seconds", 1, "measured seconds per workload, library and round")
 	set.StringVar(&f.only, "only", "", "run only the workloads that match this `regexp`: "+workloadNames())
 	set.StringVar(&f.peers, "peers", "", "run only the libraries that match this `regexp`")
-	set.StringVar(&f.baseline, "baseline", "977bea79", "the `commit` of holdfast that the holdfast-baseline column measures")
+	set.StringVar(&f.baseline, "baseline", "926dc53f", "the `commit` of holdfast that the holdfast-baseline column measures")
 	set.BoolVar(&f.quick, "quick", false, "smoke test with small sizes and one round; the figures are meaningless")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
 	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs, contend/lock, overload/lock/5ms and stall workloads into this `directory`")
