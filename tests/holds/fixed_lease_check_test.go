@@ -3,8 +3,13 @@ package holds
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -213,18 +218,32 @@ func TestACheckThatMissesOnePermitReleasesNoOther(t *testing.T) {
 	})
 }
 
-// A check confirms nothing, so it need not wait for a replica.
+// A check confirms nothing, so it need not wait for a replica. The test counts only the WAIT
+// commands that are sent with a check, because a resent acquire has its own, which can
+// execute after Lock has returned.
 func TestACheckDoesNotWaitForReplicas(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
-	c := z.ConnectTo(z.Server, fixture.WithAck, holdfast.WithWatchdogTimeout(3*time.Second))
+	isCheck := func(cmd redis.Cmder) bool { return strings.HasSuffix(fmt.Sprint(cmd.Args()), " rlock.renew]") }
+	isWait := func(cmd redis.Cmder) bool { return cmd.Name() == "wait" }
+	var checks, waits atomic.Int32
+	rdb := z.Server.Client(z)
+	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+		if slices.ContainsFunc(cmds, isCheck) {
+			checks.Add(1)
+			if slices.ContainsFunc(cmds, isWait) {
+				waits.Add(1)
+			}
+		}
+		return send()
+	}))
+	c := z.NewClient(rdb, fixture.WithAck, holdfast.WithWatchdogTimeout(3*time.Second))
 	h := z.MustLock(c.RLock("orders"), withLongLease)
-	waits := z.CommandCount("wait")
 	time.Sleep(1500 * time.Millisecond) // past the verification of a new hold
 	z.Exec("DEL", "orders")
 	redistest.Await(t, fixture.Timeout, "the hold ends", h.Done())
 	z.WantError("Err", h.Err(), holdfast.ErrLost)
-	if got := z.CommandCount("wait") - waits; got != 0 {
-		t.Errorf("got %d WAIT commands, want 0", got)
+	if checks.Load() == 0 || waits.Load() != 0 {
+		t.Errorf("got %d checks, %d of them with WAIT, want at least one and none with WAIT", checks.Load(), waits.Load())
 	}
 }
