@@ -45,7 +45,7 @@ func TestARateThatWasSetWinsOverConstructors(t *testing.T) {
 	setRate := func(z *fixture.Env, rate int) {
 		z.WantError("SetRate", deploy(z, 20, time.Hour).SetRate(z.Ctx(), rate, time.Hour), nil)
 	}
-	// Java and the last release write only the hash.
+	// Java and versions before stored format 9 write only the hash.
 	setInJava := func(z *fixture.Env, rate int) {
 		z.Exec("HSET", name, "rate", rate, "interval", time.Hour.Milliseconds(), "type", 0)
 	}

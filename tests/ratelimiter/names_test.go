@@ -41,7 +41,7 @@ func TestALimiterIsRefusedWhileItsTwinExists(t *testing.T) {
 	}
 }
 
-// Java or the last release has created the second one.
+// Java or a version before stored format 9 has created the second one.
 func TestOfTwoExistingTwinsTheOneInBracesIsRefused(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := deploy(z, 5, time.Hour)
