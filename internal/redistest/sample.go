@@ -9,37 +9,24 @@ import (
 	"testing"
 )
 
-// sampleVariable is set by "make test-race", which runs only a sample of the expensive
-// tests. Its value is a number, and consecutive numbers select consecutive rows of a table.
+// sampleVariable is set by "make test-race", which runs only one row of each table. Its value
+// is a number, and consecutive numbers select consecutive rows.
 const sampleVariable = "HOLDFAST_SAMPLE"
 
-// Heavy skips a test in a sampled run. Use it for a simulated load or hour that takes the
-// race detector several seconds, if smaller tests run the same code.
-func Heavy(t testing.TB) {
-	t.Helper()
-	if os.Getenv(sampleVariable) != "" {
-		t.Skipf("too heavy for a run with %s", sampleVariable)
+// skipUnlessSampled skips row if the run is sampled and selects another row of table. All
+// rows must have been added to tables.
+func skipUnlessSampled(table, row *testing.T) {
+	value := os.Getenv(sampleVariable)
+	if value == "" {
+		return
 	}
-}
-
-// RunRow runs test as a parallel subtest, which is one row of t's table. A sampled run skips
-// all rows of t but one, so they must not depend on each other.
-func RunRow(t *testing.T, name string, test func(t *testing.T)) {
-	t.Helper()
-	t.Run(name, func(row *testing.T) {
-		tables.add(t, row.Name())
-		row.Parallel() // returns after t has added all of its rows
-		if value := os.Getenv(sampleVariable); value != "" {
-			sample, err := strconv.ParseUint(value, 10, 32)
-			if err != nil {
-				row.Fatalf("%s must be a number: %v", sampleVariable, err)
-			}
-			if tables.selectRow(t, sample) != row.Name() {
-				row.Skipf("%s selects another row", sampleVariable)
-			}
-		}
-		test(row)
-	})
+	sample, err := strconv.ParseUint(value, 10, 32)
+	if err != nil {
+		row.Fatalf("%s must be a number: %v", sampleVariable, err)
+	}
+	if tables.selectRow(table, sample) != row.Name() {
+		row.Skipf("%s selects another row", sampleVariable)
+	}
 }
 
 // A tableIndex has the names of the rows of each test that has called RunRow.

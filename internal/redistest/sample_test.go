@@ -10,16 +10,12 @@ import (
 )
 
 // Each sample runs one row of a table, and as many consecutive samples as there are rows run
-// all of them. Only a run without a sample includes the heavy tests.
+// all of them.
 func TestConsecutiveSamplesRunEveryRowOnce(t *testing.T) {
 	if os.Getenv("REDISTEST_TABLE") != "" {
 		for name := range map[string]bool{"a": true, "b": true, "c": true} {
 			RunRow(t, name, func(*testing.T) { fmt.Printf("<%s>\n", name) })
 		}
-		t.Run("heavy", func(t *testing.T) {
-			Heavy(t)
-			fmt.Println("<heavy>")
-		})
 		return
 	}
 	t.Parallel()
@@ -33,8 +29,8 @@ func TestConsecutiveSamplesRunEveryRowOnce(t *testing.T) {
 		return slices.Sorted(slices.Values(regexp.MustCompile(`<\w+>`).FindAllString(string(out), -1)))
 	}
 	rows := []string{"<a>", "<b>", "<c>"}
-	if got, want := run(""), append(rows, "<heavy>"); !slices.Equal(got, want) {
-		t.Errorf("without a sample: got %v, want %v", got, want)
+	if got := run(""); !slices.Equal(got, rows) {
+		t.Errorf("without a sample: got %v, want %v", got, rows)
 	}
 	got := slices.Concat(run("7"), run("8"), run("9"))
 	if slices.Sort(got); !slices.Equal(got, rows) {

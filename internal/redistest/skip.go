@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Long skips a slow test under -short: it runs in "make test-full" but not in
-// "make test". See also [Heavy].
+// Long skips a slow test under -short, so that it runs nightly in "make test-full" instead
+// of on every change. [QuickRows] does that for the rows of a table.
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Short() {

@@ -147,6 +147,7 @@ func TestUnlockWaitsUntilTheDeadlineOfItsContext(t *testing.T) {
 // Redis becomes unresponsive after it has reported the lock as busy. The call returns
 // ErrNotAcquired, even if its last request timed out just before its wait ended.
 func TestAWaitThatEndsSoonAfterABusyReplyReturnsErrNotAcquired(t *testing.T) {
+	redistest.QuickRows(t, ".*00ms|.*50ms")
 	t.Parallel()
 	for wait := fixture.ReadTimeout; wait < 3*fixture.ReadTimeout; wait += fixture.ReadTimeout / 20 {
 		redistest.RunVirtual(t, wait.String(), func(t *testing.T) {

@@ -24,7 +24,6 @@ var cancellations = flag.Int64("cancellations", 5000,
 // send, in flight, in a queue or during a handoff. Critical sections never overlap, and
 // no key or subscription remains. TestMain checks for leaked goroutines.
 func TestThousandsOfConcurrentCancellationsKeepExclusionAndLeakNothing(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	z := fixture.New(t)
 	var locks []holdfast.Lock

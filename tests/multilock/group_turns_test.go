@@ -12,6 +12,7 @@ import (
 
 // A plain lock serves one caller per 10 ms of work and two round trips, with three requests.
 func TestContendersForOneGroupTakeTurns(t *testing.T) {
+	redistest.QuickRows(t, "quorum_16|multi_on_one_server_16")
 	t.Parallel()
 	const plainPerSecond = 1000 / 12.0
 	onOneServer := func(p groups.Process) holdfast.Lock { return p[0].MultiLock(p[0].RLock("a"), p[0].RLock("b")) }

@@ -16,7 +16,6 @@ import (
 // Most calls wait for more than 300 ms. Ten accounts allow 50 transfers a second. The rate varies
 // by chance for seconds at a time, so the test needs a long sample.
 func TestMultiLocksKeepTheirThroughputAtAPeak(t *testing.T) {
-	redistest.Heavy(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
@@ -82,7 +81,7 @@ func TestABatchCollectsAmongItsClientsSmallMultiLocks(t *testing.T) {
 
 // Ten accounts allow at most 600 transfers a second.
 func TestMultiLocksWithAShortWaitServeMostOfAPeak(t *testing.T) {
-	redistest.Heavy(t)
+	redistest.Long(t) // TestAMultiLockWorksWithAShortWait is quicker
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const calls, perSecond = 1500, 500

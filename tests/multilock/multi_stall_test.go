@@ -181,6 +181,7 @@ func TestASlightlyLateReplyCostsNoTurnAtAFairMember(t *testing.T) {
 
 // A hundred calls a second would occupy the healthy member even if each one kept it briefly.
 func TestNewMultiLocksLeaveAHealthyMemberAloneDuringAStall(t *testing.T) {
+	redistest.QuickRows(t, "wait_.*")
 	t.Parallel()
 	for _, c := range []struct {
 		name     string

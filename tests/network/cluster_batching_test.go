@@ -85,6 +85,7 @@ var firstCalls = map[string]func(ctx context.Context, c *holdfast.Client, name s
 // The servers are 15 ms away and do not have the program yet. The first 128 calls do not
 // wait for the slot map, so each of them may have a worker.
 func TestFirstCallsOnAClusterAreBatchedByServer(t *testing.T) {
+	redistest.QuickRows(t, ".*/new/cluster|(multi_)?lock/wrapped/own_slot_map")
 	t.Parallel()
 	for kind, call := range firstCalls {
 		t.Run(kind, func(t *testing.T) {
@@ -125,6 +126,7 @@ func TestAFrozenMasterDoesNotDelayFirstCallsOnAnother(t *testing.T) {
 // It also reloads the map after each failed send, which makes about 850 queries for any number
 // of calls.
 func TestTheSlotsOfAFailedMasterShareTheirWorkers(t *testing.T) {
+	redistest.QuickRows(t, "new/.*")
 	t.Parallel()
 	for _, name := range []string{"new", "wrapped"} {
 		for when, usedBefore := range map[string]bool{"before the first call": false, "later": true} {

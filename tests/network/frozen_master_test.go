@@ -19,6 +19,7 @@ import (
 // A host freezes with the master of one shard and the replica of the other. go-redis asks the
 // nodes for the slot map in random order, so some clients begin with a frozen one.
 func TestEveryClientFindsThePromotedReplicaOfAFrozenMaster(t *testing.T) {
+	redistest.QuickRows(t, "new")
 	t.Parallel()
 	for name, pass := range clusterClients {
 		redistest.RunVirtual(t, name, func(t *testing.T) {

@@ -22,7 +22,6 @@ import (
 // executed, so Unlock must not succeed: it returns ErrLost, or ErrUnavailable if the
 // master stays marked for too long.
 func TestUnlockFailsAfterAClusterMasterRestartsEmpty(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	z := &fixture.Cluster{Env: &fixture.Env{T: t}, Nodes: redistest.StartCluster(t, 3, 0, "--cluster-node-timeout", "1600")}
 	rdb := z.Nodes.Client(t, func(o *redis.ClusterOptions) { o.MaxRedirects = -1 }) // go-redis does not retry

@@ -273,7 +273,6 @@ func TestLocksKeepDataOnACluster(t *testing.T) {
 }
 
 func TestNoScriptReadsAllOfAHugeHash(t *testing.T) {
-	redistest.Heavy(t)
 	t.Parallel()
 	const size = 260_000
 	z := newEnv(t)

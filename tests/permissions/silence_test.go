@@ -21,6 +21,7 @@ import (
 // A client may try an optional command once. If it kept trying, it would flood ACL LOG, and
 // in the case of COMMAND also go-redis's log, while go-redis blocks other calls.
 func TestRedisRefusesADocumentedUserNothingRepeatedly(t *testing.T) {
+	redistest.QuickRows(t, "the_minimal_ACL|the_complete_ACL")
 	t.Parallel()
 	acl := func(numbers ...int) (rules []string) {
 		for _, n := range numbers {

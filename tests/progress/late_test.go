@@ -205,6 +205,7 @@ func TestARollbackPassesTheTurnOn(t *testing.T) {
 // Redis pauses for 1.5 s, which cuts the attempt of the first caller short. The lock is
 // free afterwards, and the 100 callers behind that one have 300 ms left.
 func TestAStallDoesNotMakeWaitersGiveUpEarly(t *testing.T) {
+	redistest.QuickRows(t, "plain|fair")
 	forEachKind(t, func(z *fixture.Env, open opener) {
 		z.MustAcquire(open(z.DirectClient()), holdfast.WithLease(300*time.Millisecond))
 		acquire := open(z.NewClient(z.Dial(z.Server.Addr(), func(o *redis.Options) { o.ReadTimeout = 0 })))

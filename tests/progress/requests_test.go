@@ -76,6 +76,7 @@ func (r *run) completedByPolling(p period) (n int) {
 
 // Without -seeds, only a plain lock, a semaphore and a multi lock run, each at one load.
 func TestAnOverloadedLockCompletesAsManyRequestsAsPolling(t *testing.T) {
+	redistest.QuickRows(t, "plain.*")
 	t.Parallel()
 	quick := []string{"plain, 5, true", "semaphore, 2, false", "multi, 5, false"}
 	for _, k := range slices.Concat(kinds, groupKinds) {
@@ -105,6 +106,7 @@ func TestAnOverloadedLockCompletesAsManyRequestsAsPolling(t *testing.T) {
 // In these services, a wasted turn is hard to recognize. In the order of arrival, they complete
 // hardly any request.
 func TestWastedTurnsAreRecognized(t *testing.T) {
+	redistest.QuickRows(t, ".*cancel.*|.*context")
 	t.Parallel()
 	for name, change := range map[string]func(*scenario){
 		"every attempt is canceled": func(s *scenario) { s.clients, s.load, s.roundTrip = 1, 20, 40*time.Millisecond },

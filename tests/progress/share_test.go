@@ -60,6 +60,7 @@ func TestAMultiLockGetsItsShareOfAnOverloadedMember(t *testing.T) {
 // keep it from those that have their turn at the overloaded one. With this seed, that server
 // comes first.
 func TestMultiLocksFindTheirOverloadedMember(t *testing.T) {
+	redistest.QuickRows(t, "plain")
 	t.Parallel()
 	for _, name := range []string{"plain", "fair"} {
 		open := fixture.ExclusiveLocks[name]

@@ -27,6 +27,7 @@ func (f *loadFixture) startWaiters(n int, l holdfast.Lock, hold time.Duration) (
 }
 
 func TestTheCostOfATurnDoesNotGrowWithTheWaiters(t *testing.T) {
+	redistest.QuickRows(t, "short_holds|a_dead_server")
 	t.Parallel()
 	for name, c := range map[string]struct {
 		hold    time.Duration

@@ -67,6 +67,7 @@ func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
 // The first server is slow for all processes but one, which keeps a turn there while it waits with
 // the others at the second. If it went first, it would get several times its share.
 func TestACallerThatPassesTwoGatesOvertakesNoWaiters(t *testing.T) {
+	redistest.QuickRows(t, "near_all_servers")
 	t.Parallel()
 	for name, c := range map[string]struct {
 		zone   zone

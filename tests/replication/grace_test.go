@@ -79,9 +79,6 @@ func TestALostLockIsGrantedOnlyAfterItsHolderHasNoticed(t *testing.T) {
 	t.Parallel()
 	for loss, prepare := range losses {
 		for _, kind := range switchoverKinds() {
-			if testing.Short() && kind.name != "plain" && loss != "promotion" {
-				continue
-			}
 			redistest.RunVirtual(t, loss+"/"+kind.name, func(t *testing.T) {
 				s := newSwitchoverWith(t)
 				holder, rival := useServer(s.Env, s.newProcess()), useServer(s.Env, s.newProcess())

@@ -132,7 +132,6 @@ func TestAHoldThatWasNotReplicatedIsLostAfterAFailover(t *testing.T) {
 // it grants no new one. Without that setting, the old hold continues alongside the new
 // one.
 func TestAPartitionedMasterKeepsHoldsUnlessItRequiresAReplica(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	const (
 		lease  = redistest.ShortLease

@@ -63,7 +63,6 @@ func TestConfirmationFailsClosedOnAnUnsafeRoute(t *testing.T) {
 		wantFailsClosed(z, func() *holdfast.Client { return z.DirectClient(fixture.WithDelay) }, "cluster client")
 	})
 	t.Run("a single-node client on a larger cluster", func(t *testing.T) {
-		redistest.Long(t)
 		t.Parallel()
 		z := fixture.NewCluster(t, 2, 0)
 		for _, node := range z.Nodes.Nodes {

@@ -287,7 +287,6 @@ func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 // stalled, locks on that node fail and locks on the other node succeed.
 func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	t.Parallel()
-	redistest.Long(t)
 	z := fixture.NewCluster(t, 2, 1)
 	primary := z.Nodes.MasterOf("{orders}")
 	skipRecoveryDelay(z.Env, func() *holdfast.Client { return z.Connect(fixture.WithAck) })
@@ -319,7 +318,6 @@ func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 // migrating slot can be acquired too.
 func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	t.Parallel()
-	redistest.Long(t)
 	z := fixture.NewCluster(t, 2, 1)
 	connect := func() *holdfast.Client { return z.Connect(fixture.WithAck, fixture.WithDelay) }
 	from, to := z.Nodes.MasterOf("{orders}"), z.Nodes.MasterOf("{users}")

@@ -64,7 +64,6 @@ func TestAWaiterAcquiresAfterASentinelFailover(t *testing.T) {
 // and freed. A latch's waiter resubscribes on the new master, and returns when it opens.
 // A rate limiter's replicated grants still count.
 func TestPermitsAndALatchSurviveASentinelFailover(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	const lease = 3 * time.Second
 	sentinel := redistest.StartSentinel(t, 1)

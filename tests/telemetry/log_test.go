@@ -190,7 +190,6 @@ func TestAnOutageIsLoggedPeriodicallyDuringReentryAndExtend(t *testing.T) {
 // "stock", which has only an observer. One line is logged each hour, and it names "orders"
 // and its three waiters.
 func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
-	redistest.Heavy(t)
 	const message = "holdfast: lock held for a long time while others are waiting"
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		var log fixture.Log

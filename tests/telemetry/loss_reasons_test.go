@@ -92,6 +92,7 @@ func sums(t *testing.T, r fixture.Recorder, name string, by attribute.Key) map[s
 }
 
 func TestALostHoldReportsItsReasonEverywhere(t *testing.T) {
+	redistest.QuickRows(t, "(plain|multi),.*")
 	t.Parallel()
 	flush := func(f *lossFixture) { f.Exec("FLUSHALL") }
 	losses := map[string]struct {

@@ -33,7 +33,6 @@ func loggedAt(t *testing.T, log *fixture.Log, message string) (times []time.Time
 // Its connections hang, and stay dead after the outage, whose length shifts the end against
 // the timeouts.
 func TestAnOutageIsLoggedWhileItLastsAndItsEndOnce(t *testing.T) {
-	redistest.Heavy(t)
 	for length := 4 * time.Second; length <= 10*time.Second; length += 750 * time.Millisecond {
 		wait := 2 * time.Second
 		if length%time.Second == 0 {

@@ -95,6 +95,7 @@ func TestRedisSpansAreChildrenOfTheAcquireAndTheRelease(t *testing.T) {
 // Each call waits for three minutes in the trace of its caller. No trace grows after the first
 // two, even with a sampler that ignores its parent's decision.
 func TestAStandbyDoesNotGrowATraceForever(t *testing.T) {
+	redistest.QuickRows(t, "Lead|Observe")
 	t.Parallel()
 	lead := func(open func(c *holdfast.Client) holdfast.Lock) func(context.Context, *holdfast.Client) {
 		return func(ctx context.Context, c *holdfast.Client) {
@@ -162,7 +163,6 @@ func TestARatioSamplerDropsBackgroundCommands(t *testing.T) {
 
 // Only the election's own lock is marked, and the function keeps the caller's span.
 func TestAnElectionIsMarkedInMetricsAndLogsNothing(t *testing.T) {
-	redistest.Heavy(t)
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		var log fixture.Log
 		r := fixture.NewRecorder()

@@ -100,6 +100,7 @@ func wantPolledTurn(z *fixture.Env, holder, waiter fixture.AcquireFunc, pause fu
 func briefHold() { time.Sleep(330 * time.Millisecond) }
 
 func TestAWaiterThatCannotSubscribeNoticesARelease(t *testing.T) {
+	redistest.QuickRows(t, "plain/.*|observer.*|without.*")
 	t.Parallel()
 	kinds := maps.Clone(fixture.Acquirers)
 	delete(kinds, "polling")

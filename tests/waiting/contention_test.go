@@ -19,6 +19,7 @@ import (
 // Twelve clients acquire one lock in a loop. An acquisition costs at most five requests,
 // and each client gets at least half of an even share.
 func TestContentionCostsFewRequestsAndGivesEvenShares(t *testing.T) {
+	redistest.QuickRows(t, "plain|semaphore")
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		const clients = 12
 		var counters []*atomic.Int64
@@ -146,6 +147,7 @@ func TestATurnIsOfferedJustBeforeAWaiterChecksItsEntry(t *testing.T) {
 // It must still learn that the distant client is waiting, and yield to it. The distant
 // client acquires before the first nearby caller has had more than three turns.
 func TestADistantClientIsNotStarved(t *testing.T) {
+	redistest.QuickRows(t, "plain")
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		for number := range 2 { // a writer or large request, then a reader or smaller one
 			far := kind.open(z.DistantClient(5*time.Millisecond), number)

@@ -53,6 +53,7 @@ func enqueueFailing(z *fixture.Env, mode failureMode, n int, open func(c *holdfa
 // of their failure mode. The holder does not know of the queue, so its release publishes
 // only on the shared channel.
 func TestDeadWaitersDelayOthersBriefly(t *testing.T) {
+	redistest.QuickRows(t, ".*/plain/.*")
 	t.Parallel()
 	for _, mode := range failureModes {
 		for _, kind := range contendedKinds {
@@ -85,6 +86,7 @@ func TestDeadWaitersDelayOthersBriefly(t *testing.T) {
 // waiters delay a live one only briefly, however much of the lease of their entries is
 // left.
 func TestDeadWaitersInAMovingQueueDelayOthersBriefly(t *testing.T) {
+	redistest.QuickRows(t, ".*/950ms")
 	t.Parallel()
 	for _, mode := range failureModes {
 		for deadFor := 50 * time.Millisecond; deadFor < time.Second; deadFor += 300 * time.Millisecond {
@@ -142,6 +144,7 @@ func TestThousandsOfDeadWaitersExpireTogether(t *testing.T) {
 // also left its mark. A small request must not wait for either to expire, and acquires
 // within the delay of their failure mode.
 func TestADeadWaitersReservationEndsQuickly(t *testing.T) {
+	redistest.QuickRows(t, ".*/(semaphore|read_and_write)/0s|frozen/semaphore/8s")
 	t.Parallel()
 	for _, mode := range failureModes {
 		for _, kind := range sharedKinds {

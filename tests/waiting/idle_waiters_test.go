@@ -45,6 +45,7 @@ func wantIdle(z *fixture.Env) {
 // Fifty callers of one client wait behind a long hold. Together they cost one request
 // every 5 s, whether or not another client is ahead of them.
 func TestALongWaitCostsOneRequestInFiveSeconds(t *testing.T) {
+	redistest.QuickRows(t, "plain.*")
 	t.Parallel()
 	for _, kind := range contendedKinds {
 		for ahead := range 2 {
@@ -141,6 +142,7 @@ func TestAnInheritedEntryMovesToItsCallersPlace(t *testing.T) {
 // through holds of 25 s. Each acquires in order within 10 ms of the release, and no key
 // of the queue is left.
 func TestRestingWaitersAcquireInOrder(t *testing.T) {
+	redistest.QuickRows(t, "plain")
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
 		var waiters []*fixture.Waiter
@@ -180,6 +182,7 @@ func TestWaitersRestAgainAfterTheLockHasChangedHands(t *testing.T) {
 // The lock is freed without a message while the head is frozen. The resting waiter behind
 // it knows the lease and checks by itself, so it still acquires.
 func TestARestingWaiterNoticesWhatAFrozenHeadMisses(t *testing.T) {
+	redistest.QuickRows(t, "plain.*")
 	t.Parallel()
 	for _, kind := range contendedKinds {
 		redistest.RunVirtual(t, kind.name+": the lease ends", func(t *testing.T) {

@@ -95,6 +95,7 @@ func wantFewTurnsInTheWindow(t *testing.T, kind contendedKind, goroutines int, h
 }
 
 func TestALockThatOneClientUsesPassesAFullWindow(t *testing.T) {
+	redistest.QuickRows(t, "plain/2")
 	t.Parallel()
 	for _, kind := range privateKinds {
 		for _, goroutines := range []int{2, 3} { // the local queue of two is often empty
@@ -106,6 +107,7 @@ func TestALockThatOneClientUsesPassesAFullWindow(t *testing.T) {
 }
 
 func TestALockThatOthersHaveLeftPassesAFullWindow(t *testing.T) {
+	redistest.Long(t) // TestALockThatOneClientUsesPassesAFullWindow covers the window
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		wantFewTurnsInTheWindow(t, contendedKinds[0], 3, 300*time.Millisecond)

@@ -73,7 +73,6 @@ func (e *election) replaceLeaders() {
 // The count includes the former leaders, which become standbys after a second. Each takeover
 // also has a fixed cost, for the few names that have queues.
 func TestAMassTakeoverIsCheapTwiceInARow(t *testing.T) {
-	redistest.Heavy(t)
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		names, server := int64(*takeoverNames), limitCapacity(z, 2*time.Microsecond)
 		e := startElection(z, z.Clients(5, fixture.WithoutClientInfo), int(names))
@@ -125,6 +124,7 @@ func countTurns(z *fixture.Env, clients []*holdfast.Client, hold time.Duration, 
 
 // The last client is further from Redis than the others, and would lose every race.
 func TestALockBesideStandbysTakesTurnsAfterATakeover(t *testing.T) {
+	redistest.QuickRows(t, ".*limited_wait")
 	t.Parallel()
 	for name, test := range map[string]struct {
 		hold time.Duration
