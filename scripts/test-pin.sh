@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 . scripts/build-flags.sh
 go=${GO:-go} module=github.com/holdfast-go/holdfast
 scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
+trap 'rm -rf "$scratch" "${library:-}"' EXIT
 
 version=$(awk -v module=$module '$1 == module { print $2 }' cmd/holdfast/go.mod)
 revision=$version # a tag, or a pseudo-version that ends with a commit
@@ -18,11 +18,14 @@ if ! git merge-base --is-ancestor "$revision" HEAD; then
 	echo "Run scripts/release.sh --pin, or git fetch --unshallow in a shallow clone." >&2
 	exit 1
 fi
-git archive --prefix=library/ "$revision" | tar -xf - -C "$scratch"
+# The path is part of the build cache's keys, so it is the same in every run.
+library=$(git rev-parse --absolute-git-dir)/pinned-library
+rm -rf "$library" && mkdir "$library"
+git archive "$revision" | tar -xf - -C "$library"
 
 cp cmd/holdfast/go.{mod,sum} "$scratch"
 export GOWORK=off
-"$go" mod edit -replace "$module=$scratch/library" "$scratch/go.mod"
+"$go" mod edit -replace "$module=$library" "$scratch/go.mod"
 if ! "$go" -C cmd/holdfast build -modfile="$scratch/go.mod" -gcflags="$module/...=-N -l -dwarf=false" -o /dev/null .; then
 	echo "cmd/holdfast does not build with library $version, which its go.mod requires." >&2
 	echo "If it uses a newer API, commit and run scripts/release.sh --pin." >&2

@@ -24,7 +24,7 @@ jobs:
           ALL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
         run: |
           targets=$(make -s list-checks)
-          if [ "$ALL" = true ]; then targets+=" $(make -s list-nightly)"; fi
+          if [ "$ALL" = true ]; then targets=$(make -s list-nightly); fi
           echo "targets=$(jq -cR 'split(" ")' <<<"$targets")" >>"$GITHUB_OUTPUT"
 
   check:
