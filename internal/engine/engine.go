@@ -17,7 +17,6 @@ import (
 type Config struct {
 	Backend      backend.Config
 	ID           string                   // client ID, the prefix of every owner ID
-	FirstOwner   uint64                   // number of the first owner
 	Key          func(name string) string // maps a name to its Redis key
 	Name         string                   // client name for operators; may be empty
 	NoClientInfo bool                     // no client info or force-unlock listener
@@ -49,7 +48,7 @@ type Engine struct {
 // New returns an Engine. It does not contact Redis.
 func New(c Config) *Engine {
 	b := backend.New(c.Backend)
-	client := holding.NewClient(b, c.ID, c.FirstOwner)
+	client := holding.NewClient(b, c.ID)
 	e := &Engine{
 		Backend: b, Client: client, created: time.Now(),
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,

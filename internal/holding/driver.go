@@ -1,8 +1,9 @@
 package holding
 
 import (
+	"crypto/rand"
+	"encoding/binary"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -118,17 +119,15 @@ type Client struct {
 	Advisory   advisory.Tracker
 
 	id        string // the prefix of every owner ID
-	number    atomic.Uint64
 	holders   holderIndex
 	releases  releaseLog
 	workTimes WorkTimes
 }
 
-// NewClient returns a Client whose owner numbers start at first.
-func NewClient(b *backend.Backend, id string, first uint64) *Client {
+// NewClient returns a Client whose owners begin with id.
+func NewClient(b *backend.Backend, id string) *Client {
 	c := &Client{Backend: b, id: id, releases: releaseLog{open: map[string]*releaseBatch{}}}
 	c.holders.byKey = map[string]keyHolders{}
-	c.number.Store(first - 1)
 	b.SetFailoverHandler(c)
 	return c
 }
@@ -147,10 +146,20 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 	return o
 }
 
-// NewID returns "<client id>:<number>" with a number that the client has not used yet.
+// NewID returns "<client id>:<number>" with a random number of 16 digits. That fits
+// Redisson's thread ID, and tells an owner from the application's fields (see package
+// otherdata). Two IDs are equal with a probability of about 1 in 10^16, which matters only
+// if they meet at one lock.
+//
+// Other processes may have the same client ID: an earlier one with WithClientID, or the
+// copies of a snapshot. Those copies would also share a counter or the state of math/rand,
+// so each number comes from the operating system.
 func (c *Client) NewID() string {
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	number := 1e15 + binary.LittleEndian.Uint64(random[:])%9e15
 	var buf [64]byte // fits a UUID, a colon and a uint64
-	return string(strconv.AppendUint(append(append(buf[:0], c.id...), ':'), c.number.Add(1), 10))
+	return string(strconv.AppendUint(append(append(buf[:0], c.id...), ':'), number, 10))
 }
 
 // NewRetryState returns the retry state for a call on the lock.

@@ -15,11 +15,11 @@ func TestTheReleaseLogKeepsTheNewestReleasesWithinItsLimit(t *testing.T) {
 	if got := unsafe.Sizeof(pastRelease{}); got > pastReleaseSize {
 		t.Errorf("size of a pastRelease: got %d, want at most %d", got, pastReleaseSize)
 	}
-	for _, c := range []struct{ releases, keyLength, wantKept int }{{700_000, 20, 60_000}, {100, 1 << 20, 6}} {
+	for _, c := range []struct{ releases, keyLength, wantKept int }{{700_000, 20, 57_000}, {100, 1 << 20, 6}} {
 		client := Client{releases: releaseLog{open: map[string]*releaseBatch{}}}
 		log, key, id := &client.releases, strings.Repeat("k", c.keyLength), ""
 		for i := range c.releases {
-			id = "123e4567-e89b-12d3-a456-426614174000:" + strconv.Itoa(i)
+			id = "123e4567-e89b-12d3-a456-426614174000:" + strconv.FormatInt(1e15+int64(i), 10)
 			log.add("", pastRelease{key: key, id: id})
 		}
 		kept, batches := 0, log.of("")

@@ -18,8 +18,8 @@
 //
 //   - The client is a UUID, as in Redisson and by default.
 //   - The field's value is a count, and the number has 10 to 16 digits, or at least 14 if
-//     the key has no lease. With WithClientID, numbers have 16 digits. Earlier versions
-//     started anywhere below 2^52, so one in 4.5 million of their clients had fewer than 10.
+//     the key has no lease. holdfast's numbers have 16 digits. With WithClientID, earlier
+//     versions started anywhere below 2^52, so one in 4.5 million had fewer than 10.
 //
 // A reader samples three fields, unless it is about to shorten the TTL. Above 250,000 fields,
 // every script does. A sample of more than 32 fields needs HRANDFIELD and Redis 7.0. If the
