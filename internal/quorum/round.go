@@ -27,7 +27,8 @@ type round struct {
 	cancel     func()
 	stopTimers func()
 
-	votes []*vote // one per member that the previous round was no longer using
+	votes     []*vote        // one per member that the previous round was no longer using
+	uncounted sync.WaitGroup // the votes for which count has not returned
 
 	mu          sync.Mutex
 	won         []*engine.Claim
@@ -96,6 +97,7 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 		r.stop()
 	}
 	a.refs.Add(int32(len(votes)))
+	r.uncounted.Add(len(votes))
 	for _, v := range votes {
 		v.Claim.SetWaitContext(r.ctx)
 		// Callers for which this server is not slow may wait there, and would never find it free.
@@ -121,6 +123,7 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 			if r.hold == nil {
 				r.markStragglers()
 				r.cancel() // the remaining replies are no longer needed
+				a.canceled = r
 			}
 		}
 	}
