@@ -51,7 +51,7 @@ func openers() map[string]opener {
 	for name, open := range fixture.Acquirers {
 		all[name] = opener{1, func(c [3]*holdfast.Client) fixture.AcquireFunc { return open(c[0]) }}
 	}
-	for name, kind := range map[string]string{"two servers": "multi", "quorum": "red"} {
+	for name, kind := range map[string]string{"two servers": "multi", "quorum": "red", "multi of quorum": "multi of red"} {
 		all[name] = opener{3, func(c [3]*holdfast.Client) fixture.AcquireFunc { return fixture.LockOfKind[kind](c).Lock }}
 	}
 	return all
@@ -102,7 +102,7 @@ func takenKeys(z *fixture.Env, s *redistest.Server) []string {
 
 func TestAFailedCallHasLeftNoLockBehind(t *testing.T) {
 	t.Parallel()
-	redistest.QuickRows(t, "(plain|semaphore|two_servers|quorum)/.*")
+	redistest.QuickRows(t, "(plain|semaphore|two_servers|quorum|multi_of_quorum)/.*")
 	for name, o := range openers() {
 		for _, roundTrip := range []time.Duration{time.Millisecond, 150 * time.Millisecond} {
 			for way, wait := range map[string][]holdfast.AcquireOption{"waiting": nil, "single attempt": {holdfast.WithWait(0)}} {
