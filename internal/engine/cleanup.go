@@ -2,7 +2,6 @@ package engine
 
 import (
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -84,30 +83,3 @@ func (c cleanup) done() <-chan struct{} {
 // Redis. Call it for each claim of a failed call, after all of them have been released. No
 // attempt may be in progress.
 func (c *Claim) AwaitCleanups() { c.a.awaitCleanups() }
-
-// A claimSet is the claims of one call.
-type claimSet struct {
-	claims   []Claim
-	ended    atomic.Int32
-	requests atomic.Int64 // see backend.NewMemberTrace
-
-	// async is set by Claim.Start. The claims of a quorum round may be ended by the batch
-	// worker that delivers the last reply, which must not block.
-	async atomic.Bool
-}
-
-// endClaim is called once per claim. If the call has failed, the last claim to end waits
-// for the cleanups of all claims, which have all been started by then.
-func (s *claimSet) endClaim() {
-	if int(s.ended.Add(1)) < len(s.claims) || s.async.Load() {
-		return
-	}
-	for i := range s.claims {
-		if s.claims[i].hold != nil {
-			return // waiting would use up the lease
-		}
-	}
-	for i := range s.claims {
-		s.claims[i].a.awaitCleanups()
-	}
-}
