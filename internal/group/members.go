@@ -154,7 +154,7 @@ func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 		h.latest = append(slices.DeleteFunc(slices.Clone(h.latest), l.Owns), m)
 		delete(h.unanswered, l)
 	}
-	committed, inUse := h.committed, h.life.InUse()
+	committed, inUse, work := h.committed, h.life.InUse(), h.work
 	h.mu.Unlock()
 	if !ok {
 		return false
@@ -164,6 +164,9 @@ func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 	}
 	if inUse {
 		m.MarkInUse()
+	}
+	if work != nil {
+		m.(holding.WorkHold).SetWork(work)
 	}
 	m.OnEnd(h.memberEnded)
 	if time.Now().Before(h.ExtendedUntil()) {

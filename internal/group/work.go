@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/telemetry"
 )
 
-// This file has the lock delay and the critical sections of multi and quorum locks.
+// This file has the work, the lock delay and the critical sections of multi and quorum locks.
 
 var _ holding.WorkHold = (*Hold)(nil)
 
@@ -28,15 +28,29 @@ func (h *Hold) DelayRelease(delay time.Duration) {
 	}
 }
 
-// WorkTimes implements [holding.WorkHold].
-func (h *Hold) WorkTimes() *holding.WorkTimes {
-	return Members(h.group.Parts[0])[0].Engine().Client.WorkTimes()
+// WorkContext implements [holding.WorkHold]. No watchdog times the work's protection, because a
+// quorum hold can outlive any one of its clients.
+func (h *Hold) WorkContext(w *holding.Work, parent context.Context) context.Context {
+	h.SetWork(w)
+	h.MarkInUse()
+	h.checkExpiry()
+	return h.life.WorkContext(&h.mu, w, h.AttachOwner(parent))
 }
 
-// CancelOnLoss implements [holding.WorkHold].
-func (h *Hold) CancelOnLoss(cancel context.CancelCauseFunc) (stop func()) {
+// SetWork implements [holding.WorkHold].
+func (h *Hold) SetWork(w *holding.Work) {
+	h.mu.Lock()
+	h.work = w // for members that join later
+	h.mu.Unlock()
+	for _, m := range h.LiveMembers() {
+		m.(holding.WorkHold).SetWork(w)
+	}
+}
+
+// AfterEnd implements [holding.WorkHold].
+func (h *Hold) AfterEnd(fn func(cause error)) (stop func(), ended error) {
 	h.checkExpiry()
-	return h.life.CancelOnLoss(&h.mu, cancel)
+	return h.life.AfterEnd(&h.mu, fn)
 }
 
 // Section implements [holding.WorkHold].

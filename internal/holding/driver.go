@@ -118,10 +118,9 @@ type Client struct {
 	WaitQueues waitline.Queues[*Hold]
 	Advisory   advisory.Tracker
 
-	id        string // the prefix of every owner ID
-	holders   holderIndex
-	releases  releaseLog
-	workTimes WorkTimes
+	id       string // the prefix of every owner ID
+	holders  holderIndex
+	releases releaseLog
 }
 
 // NewClient returns a Client whose owners begin with id.

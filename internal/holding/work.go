@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/locking"
 )
 
@@ -13,13 +15,16 @@ import (
 // quorum lock.
 type WorkHold interface {
 	locking.Hold
+	// WorkContext is SetWork and Context for a new hold.
+	WorkContext(w *Work, parent context.Context) context.Context
+	// SetWork lets Close find w through the hold.
+	SetWork(w *Work)
 	// DelayRelease keeps the hold's exclusive locks taken for delay from now, even after Unlock.
 	DelayRelease(delay time.Duration)
-	// WorkTimes returns those of the hold's client.
-	WorkTimes() *WorkTimes
-	// CancelOnLoss calls cancel when the hold ends, unless it was unlocked or stop has been
-	// called. It does so together with the cancellation of the hold's contexts.
-	CancelOnLoss(cancel context.CancelCauseFunc) (stop func())
+	// AfterEnd calls fn when the hold ends, unless stop has been called. It does so just after
+	// it has canceled the contexts that the hold has now, of which there must be one. If the
+	// hold has already ended, it only returns the cause.
+	AfterEnd(fn func(cause error)) (stop func(), ended error)
 	// SetSection makes the hold leave s when it ends. Call it before the hold is shared.
 	SetSection(s *Section)
 	// Section returns the argument of SetSection, or nil.
@@ -27,6 +32,73 @@ type WorkHold interface {
 }
 
 var _ WorkHold = (*Hold)(nil)
+
+// A Work is a running function of Do or Lead whose caller's context can end.
+type Work struct {
+	callerDone <-chan struct{}
+	goroutine  int64
+	running    backend.PendingCounter // 1 until End
+	protection protection
+	owner      ownerContext // backs the context of a single lock's hold, to save an allocation
+}
+
+// BeginWork returns the Work of the current goroutine. Unless protectedUntil is zero, the
+// caller's context cannot interrupt it before that time. The caller must call End.
+func BeginWork(callerDone <-chan struct{}, protectedUntil time.Time) *Work {
+	w := &Work{callerDone: callerDone, goroutine: callsite.GoroutineID()}
+	w.protection.until = protectedUntil
+	w.running.Add()
+	return w
+}
+
+// End records that the function has returned and its hold has been unlocked.
+func (w *Work) End() {
+	w.protection.stop()
+	w.running.Remove()
+}
+
+// CanceledWork returns the work under the owner's holds whose caller's context is done, or nil.
+// It omits that of the current goroutine, which could not end while Close waits for it.
+func (o *Owner) CanceledWork() *backend.PendingCounter {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, h := range o.holds {
+		if w := h.work; w != nil && isClosed(w.callerDone) && w.goroutine != callsite.GoroutineID() {
+			return &w.running
+		}
+	}
+	return nil
+}
+
+// SetWork implements WorkHold.
+func (h *Hold) SetWork(w *Work) {
+	h.owner.mu.Lock()
+	defer h.owner.mu.Unlock()
+	h.work = w
+}
+
+// WorkContext implements WorkHold.
+func (h *Hold) WorkContext(w *Work, parent context.Context) context.Context {
+	h.SetWork(w)
+	h.MarkInUse()
+	_ = h.owner.EndCause() // checks the clock
+	w.owner, w.protection.watchdog = h.newOwnerContext(parent), h.owner.backend.Watchdog
+	return h.lifecycle.WorkContext(&h.owner.mu, w, &w.owner)
+}
+
+// WorkContext is Context for the work w. parent must be the hold's Carrier.
+func (l *Lifecycle) WorkContext(mu *sync.Mutex, w *Work, parent context.Context) context.Context {
+	if w.protection.until.IsZero() {
+		return l.Context(mu, parent)
+	}
+	w.protection.Context = parent
+	_, outer := parent.(Carrier).Hold()
+	ctx, cancel := w.protection.start(outer)
+	if _, cause := l.register(mu, cancel); cause != nil {
+		cancel(l.Cause(mu)) // after the warning, like the other contexts
+	}
+	return ctx
+}
 
 // Detach returns a context with the values of ctx that is canceled only if a hold that ctx
 // carries is lost, or its client is closed. The caller must call stop.
@@ -36,9 +108,18 @@ func Detach(ctx context.Context) (detached context.Context, stop func()) {
 		return context.WithoutCancel(ctx), func() {}
 	}
 	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	unlessUnlocked := func(cause error) {
+		if !errors.Is(cause, locking.ErrUnlocked) {
+			cancel(cause)
+		}
+	}
 	var stops []func()
 	for h := range CarriedHolds(carrier) {
-		stops = append(stops, h.CancelOnLoss(cancel))
+		if stop, ended := h.AfterEnd(unlessUnlocked); ended != nil {
+			unlessUnlocked(ended)
+		} else {
+			stops = append(stops, stop)
+		}
 	}
 	return detached, func() {
 		for _, stop := range stops {
@@ -48,25 +129,17 @@ func Detach(ctx context.Context) (detached context.Context, stop func()) {
 	}
 }
 
-// CancelOnLoss implements WorkHold.
-func (h *Hold) CancelOnLoss(cancel context.CancelCauseFunc) (stop func()) {
+// AfterEnd implements WorkHold.
+func (h *Hold) AfterEnd(fn func(cause error)) (stop func(), ended error) {
 	_ = h.owner.EndCause() // checks the clock
-	return h.lifecycle.CancelOnLoss(&h.owner.mu, cancel)
+	return h.lifecycle.AfterEnd(&h.owner.mu, fn)
 }
 
-// CancelOnLoss implements the method of WorkHold for a hold that already has a context.
-func (l *Lifecycle) CancelOnLoss(mu *sync.Mutex, cancel context.CancelCauseFunc) (stop func()) {
-	unlessUnlocked := func(cause error) {
-		if !errors.Is(cause, locking.ErrUnlocked) {
-			cancel(cause)
-		}
-	}
-	c, cause := l.register(mu, unlessUnlocked)
+// AfterEnd implements the method of WorkHold.
+func (l *Lifecycle) AfterEnd(mu *sync.Mutex, fn func(cause error)) (stop func(), ended error) {
+	c, cause := l.register(mu, fn)
 	if cause != nil {
-		unlessUnlocked(l.Cause(mu))
+		return nil, l.Cause(mu)
 	}
-	return func() { l.unregister(mu, c) }
+	return func() { l.unregister(mu, c) }, nil
 }
-
-// WorkTimes implements WorkHold.
-func (h *Hold) WorkTimes() *WorkTimes { return h.owner.Resource.Client.WorkTimes() }

@@ -66,7 +66,7 @@ func TestCloseWaitsForAnUnlockInFlight(t *testing.T) {
 					returned <- fixture.LockOfKind[kind](clients).Do(ctx, func(ctx context.Context) error {
 						<-ctx.Done()
 						return nil
-					})
+					}, holdfast.WithLockDelay(0))
 				}()
 				time.Sleep(200 * time.Millisecond)
 				for _, c := range slow {

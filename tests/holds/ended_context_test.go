@@ -138,15 +138,15 @@ func TestAHoldThatCloseEndedIsNotHeld(t *testing.T) {
 func TestIsHeldKeepsTheDeadlineOfAnEndedReentry(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.DirectClient().RLock("orders")
-		limited, cancel := context.WithTimeout(z.MustLock(l).Context(z.Ctx()), time.Second)
+		limited, cancel := context.WithTimeout(z.MustLock(l).Context(z.Ctx()), 2*time.Second)
 		defer cancel()
 		began := time.Now()
 		_ = l.Do(limited, func(reentered context.Context) error { limited = reentered; return nil })
 		z.Server.Kill()
 		_, err := l.IsHeld(limited)
 		z.WantError("IsHeld", err, holdfast.ErrUnavailable)
-		if took := time.Since(began); took > time.Second {
-			z.Errorf("got the error after %v, want it by the deadline of 1s", took)
+		if took := time.Since(began); took > 2*time.Second {
+			z.Errorf("got the error after %v, want it by the deadline of 2s", took)
 		}
 	})
 }

@@ -42,7 +42,7 @@ func TestLeadElectsOneLeaderAtATime(t *testing.T) {
 		if terms.Overlaps.Load() > 0 {
 			z.Errorf("got %d overlapping terms, want 0", terms.Overlaps.Load())
 		}
-		z.AwaitFree(fixture.Slack)
+		z.AwaitFree(longDelay + fixture.Slack)
 	})
 }
 

@@ -16,7 +16,9 @@ import (
 )
 
 const (
+	// The delays of work that is interrupted in its first second, and later.
 	lockDelay = 500 * time.Millisecond
+	longDelay = 3 * time.Second
 	// expiry is how much later than a release a waiter may notice that a delay has expired.
 	expiry = 30 * time.Millisecond
 )
@@ -57,7 +59,7 @@ func forEachExclusiveLock(t *testing.T, test func(z *fixture.Env)) {
 	}
 }
 
-// interrupt runs work of 50 ms under l whose caller then cancels it, and returns when it did.
+// interrupt runs work of 50 ms under l that then fails with its caller's context, and returns when it did.
 func interrupt(z *fixture.Env, ctx context.Context, l holdfast.Lock, opts ...holdfast.AcquireOption) (at time.Time) {
 	z.Helper()
 	ctx, cancel := context.WithCancel(ctx)
@@ -87,8 +89,6 @@ func TestInterruptedWorkKeepsTheLockForTheDelay(t *testing.T) {
 		time.AfterFunc(10*time.Millisecond, func() { waiter <- z.StartAcquire(z.Other.Lock) })
 		at := interrupt(z, z.Ctx(), z.Lock)
 		z.WantWithin(0, "the return of Do", at)
-		_, err := z.Lock.TryLock(z.Ctx(), 0, 0)
-		z.WantError("a single attempt of the same client", err, holdfast.ErrNotAcquired)
 		wantAcquiredAfter(z, <-waiter, at, lockDelay, time.Millisecond)
 	})
 }
@@ -159,7 +159,6 @@ func TestWorkThatCloseInterruptsHasTheDelay(t *testing.T) {
 	})
 }
 
-// Redisson wakes one waiter for each message, and its others sleep for the lease that they saw.
 func TestTheEndOfTheDelayIsPublished(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		at := interrupt(z, z.Ctx(), z.Lock)
@@ -186,11 +185,16 @@ func TestOnlyInterruptedWorkHasADelay(t *testing.T) {
 		"success":                      {work: func(call) error { return nil }},
 		"an error":                     {work: func(call) error { return errDriver }},
 		"success after a cancellation": {work: func(c call) error { c.cancel(); return nil }},
+		"success after a late cancellation": {delay: longDelay, work: func(c call) error {
+			c.cancel()
+			<-c.ctx.Done()
+			return nil
+		}},
 		"a panic":                      {work: func(call) error { panic(errDriver) }},
 		"a panic after a cancellation": {work: func(c call) error { c.cancel(); panic(errDriver) }, delay: lockDelay},
 		"its own timeout":              {work: func(call) error { return fmt.Errorf("commit: %w", context.DeadlineExceeded) }, delay: lockDelay},
 		"its own cancellation":         {work: func(call) error { return context.Canceled }, delay: lockDelay},
-		"a connection's deadline": {delay: lockDelay, work: func(c call) error {
+		"a connection's deadline": {delay: longDelay, work: func(c call) error {
 			deadline, _ := c.ctx.Deadline()
 			time.Sleep(time.Until(deadline))
 			return errDriver
@@ -214,7 +218,7 @@ func TestOnlyInterruptedWorkHasADelay(t *testing.T) {
 			defer cancel()
 			func() {
 				defer func() { _ = recover() }()
-				_ = z.Lock.Do(lateTimer{ctx, time.Now().Add(time.Second)}, func(ctx context.Context) error {
+				_ = z.Lock.Do(lateTimer{ctx, time.Now().Add(2 * time.Second)}, func(ctx context.Context) error {
 					time.Sleep(time.Millisecond)
 					return row.work(call{ctx, cancel})
 				}, row.opts...)
@@ -232,7 +236,7 @@ type lateTimer struct {
 
 func (c lateTimer) Deadline() (time.Time, bool) { return c.deadline, true }
 
-func TestLeadUnlockReadersAndSemaphoresHaveNoDelay(t *testing.T) {
+func TestUnlockReadersAndSemaphoresHaveNoDelay(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		interrupt(z, z.Ctx(), z.Client.ReadWriteLock("orders").ReadLock())
 		z.AwaitFree(0)
@@ -240,14 +244,9 @@ func TestLeadUnlockReadersAndSemaphoresHaveNoDelay(t *testing.T) {
 		ctx, cancel := context.WithCancel(z.Ctx())
 		h := z.MustLock(z.Lock)
 		held := h.Context(ctx)
-		z.WantError("Lead", holdfast.Lead(ctx, z.Client.RLock("leader"), func(ctx context.Context, _ holdfast.Hold) error {
-			cancel()
-			return ctx.Err()
-		}), nil)
+		cancel()
 		z.WantError("Unlock", h.Unlock(held), nil)
-		if z.Exists("orders") || z.Exists("leader") {
-			z.Error("got a lock after Unlock or Lead, want none")
-		}
+		z.AwaitFree(0)
 
 		gpus := z.Client.Semaphore("gpus", holdfast.WithInitialPermits(1))
 		for range 2 {
@@ -313,35 +312,36 @@ func TestTheDelayIsKeptIfTheReleaseIsRetried(t *testing.T) {
 	})
 }
 
-func TestTheDelayOfAnOverloadedLockFollowsItsWork(t *testing.T) {
-	t.Parallel()
-	const ms = time.Millisecond
-	for name, row := range map[string]struct {
-		earlier []time.Duration // repeated 50 times
-		want    time.Duration
-	}{
-		"unknown work":            {nil, 100 * ms},
-		"short work":              {[]time.Duration{20 * ms}, 40 * ms},
-		"some work is longer":     {[]time.Duration{ms, 40 * ms}, 80 * ms},
-		"slow work":               {[]time.Duration{400 * ms}, 100 * ms},
-		"this work is an outlier": {[]time.Duration{ms}, 100 * ms},
-	} {
-		redistest.RunVirtual(t, name, func(t *testing.T) {
-			z := fixture.New(t)
-			afterAWait := func(work time.Duration, result error) {
-				h := z.MustLock(z.Other)
-				time.AfterFunc(20*ms, func() { _ = h.Unlock(z.Ctx()) })
-				z.WantError("Do", z.Lock.Do(z.Ctx(), func(context.Context) error { time.Sleep(work); return result }), result)
-			}
-			for range 50 {
-				for _, work := range row.earlier {
-					afterAWait(work, nil)
-				}
-			}
-			afterAWait(15*ms, context.Canceled)
-			wantAcquiredAfter(z, z.StartAcquire(z.Other.Lock), time.Now(), row.want, 2*ms)
-		})
-	}
+func TestACallThatWaitedForLongerThanItWorkedHasAShortDelay(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		h := z.MustLock(z.Other)
+		time.AfterFunc(time.Second, func() { _ = h.Unlock(z.Ctx()) })
+		at := interrupt(z, z.Ctx(), z.Lock)
+		wantAcquiredAfter(z, z.StartAcquire(z.Other.Lock), at, 100*time.Millisecond, time.Millisecond)
+	})
+}
+
+// All delays have the same placeholder. The first is ended early, so its release meets the second.
+func TestALateReleaseOfADelayLeavesTheNextOne(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		interrupt(z, z.Ctx(), z.Lock)
+		_, err := z.Other.ForceUnlock(z.Ctx())
+		z.WantError("ForceUnlock", err, nil)
+		at := interrupt(z, z.Ctx(), z.Other, holdfast.WithLockDelay(longDelay), holdfast.WithWait(0))
+		wantAcquiredAfter(z, z.StartAcquire(z.Lock.Lock), at, longDelay, expiry)
+	})
+}
+
+func TestAStoppedLeaderHasTheLongDelay(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		ctx, cancel := context.WithCancel(z.Ctx())
+		z.WantError("Lead", holdfast.Lead(ctx, z.Lock, func(ctx context.Context, _ holdfast.Hold) error {
+			cancel()
+			z.WantError("the leader's context", ctx.Err(), context.Canceled)
+			return nil
+		}), nil)
+		wantAcquiredAfter(z, z.StartAcquire(z.Other.Lock), time.Now(), longDelay-time.Millisecond, expiry)
+	})
 }
 
 func TestDetachedWorkIsCanceledOnlyByALoss(t *testing.T) {

@@ -47,7 +47,7 @@ func staysBusyAfterUnlock(t *trial) bool {
 func outlivesItsCaller(t *trial) bool {
 	ctx, cancel := context.WithCancel(t.Ctx())
 	defer cancel()
-	return t.do(ctx, func(ctx context.Context) error { cancel(); return ctx.Err() }) == nil
+	return t.do(ctx, func(ctx context.Context) error { cancel(); time.Sleep(2 * time.Second); return ctx.Err() }) == nil
 }
 
 func staysBusyLongAfterAnInterruption(t *trial) bool {

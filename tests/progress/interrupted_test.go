@@ -87,20 +87,21 @@ func (l depositLoad) play(z *fixture.Env, name string, opts ...holdfast.AcquireO
 		})
 	}
 	calls.Wait()
-	time.Sleep(time.Second)
+	time.Sleep(2 * time.Second)
 	db.mu.Lock()
 	defer db.mu.Unlock()
 	return int(succeeded.Load()), db.writes - db.balance
 }
 
-// Each load runs without a lock delay, which loses updates, and then with the default delay and
-// with detached work. The short delay covers only some of the writes that take over 100 ms.
+// Each load runs without a lock delay, which loses updates, and then with the default options and
+// with detached work.
 func TestTheLockDelayAndDetachedWorkPreventLostUpdates(t *testing.T) {
 	t.Parallel()
 	const ms, s = time.Millisecond, time.Second
 	for name, load := range map[string]depositLoad{
 		"double load, deadlines":   {perSecond: 100, total: 15 * s, timeout: s, write: 20 * ms, writes: 1},
 		"double load, disconnects": {perSecond: 100, total: 15 * s, timeout: s, write: 20 * ms, writes: 1, disconnects: true},
+		"double load, 1.5 s":       {perSecond: 1.3, total: 200 * s, timeout: 4 * s, write: 1500 * ms, writes: 1},
 		"ordinary load":            {perSecond: 38, total: 30 * s, timeout: s, write: 20 * ms, writes: 1, hangUps: 0.1, hangUpWithin: 100 * ms},
 		"long jobs":                {perSecond: 0.3, total: 300 * s, timeout: 60 * s, write: 20 * ms, writes: 150, hangUps: 0.5, hangUpWithin: 6 * s},
 		"slow writes":              {perSecond: 2, total: 100 * s, timeout: 60 * s, write: 400 * ms, writes: 1, hangUps: 0.2, hangUpWithin: s},
@@ -114,16 +115,16 @@ func TestTheLockDelayAndDetachedWorkPreventLostUpdates(t *testing.T) {
 			served, lost := load.play(z, "delayed")
 			servedDetached, lostDetached := load.play(z, "detached", holdfast.WithDetachedWork())
 			t.Logf("served/lost: no delay %d/%d, default %d/%d, detached %d/%d", most, unprotected, served, lost, servedDetached, lostDetached)
-			allowed := 0
-			if load.write > 100*ms {
-				allowed = unprotected * 3 / 4
+			if unprotected == 0 || lost > 0 || lostDetached > 0 {
+				t.Errorf("got %d lost updates, %d when detached and %d without a delay, want none, none and some",
+					lost, lostDetached, unprotected)
 			}
-			if unprotected == 0 || lost > allowed || lostDetached > 0 {
-				t.Errorf("got %d lost updates, %d when detached and %d without a delay, want at most %d, none and some",
-					lost, lostDetached, unprotected, allowed)
+			percent := 90
+			if load.write > time.Second {
+				percent = 65 // each interruption leaves the lock idle
 			}
-			if served*10 < most*7 || servedDetached*10 < most*9 {
-				t.Errorf("got %d served requests, and %d when detached, want 70%% and 90%% of %d", served, servedDetached, most)
+			if served*100 < most*percent || servedDetached*100 < most*percent {
+				t.Errorf("got %d served requests, and %d when detached, want %d%% of %d", served, servedDetached, percent, most)
 			}
 		})
 	}
