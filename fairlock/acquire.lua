@@ -11,7 +11,7 @@
 -- ARGV[6]  "now" from the previous reply; 0: none
 -- ARGV[7]  1: only renew the entry, do not acquire; otherwise 0
 -- ARGV[8]  1: Redisson waiters may be ahead; 0: none are, if the owner is queued
--- Reply    {code, value, now in microseconds, position, queue length, mixed, entered}
+-- Reply    {code, value, now in microseconds, position, queue length, mixed, entered, delay}
 --          code 1    acquired; value is the hold count
 --          code 0    not acquired; unless notified, try again after value ms
 --          code -1   there is no entry to renew
@@ -19,6 +19,7 @@
 --                    is a lower bound, unless this call added the entry
 --          mixed     the eighth argument for the next call
 --          entered   1 if this call determined the owner's place in the order
+--          delay     ms left of a lock delay; absent if there is none, or for a renewal
 -- Idempotent: a duplicate finds the owner's hold or entry and only renews it.
 local name, queue, expiries = KEYS[1], KEYS[2], KEYS[3]
 local owner, publish, channelPrefix, previousNow = ARGV[1], ARGV[2], ARGV[3], ARGV[6]
@@ -112,10 +113,12 @@ if not held and not renewOnly and (not head or head == owner) then
   return {1, 1, nowMicros, 0, length, 0, position and 0 or 1}
 end
 
+local delayOwner = 'holdfast-lock-delay:1000000000000000' -- see package lockdelay
+local delay = ttl >= 0 and held and not renewOnly and redis.call('HEXISTS', name, delayOwner) == 1 and ttl or nil
 if waiterLease == 0 or renewOnly and not position then
   redis.call('HDEL', name, owner) -- no-op write: fails on a replica
   dropDead()
-  if waiterLease == 0 then return {0, ttl, nowMicros, 0, length, 0, 0} end
+  if waiterLease == 0 then return {0, ttl, nowMicros, 0, length, 0, 0, delay} end
   return {-1, 0, nowMicros, 0, length, 0, 0}
 end
 
@@ -229,4 +232,4 @@ if position > 1 then
   local previous = redis.call('LINDEX', queue, position - 2)
   wait = math.max(wait, (score(head) or now) - now, (score(previous) or now) - now)
 end
-return {0, wait, nowMicros, position, length, mixed, entered}
+return {0, wait, nowMicros, position, length, mixed, entered, delay}

@@ -1,6 +1,7 @@
 package multilock
 
 import (
+	"context"
 	"errors"
 	"slices"
 
@@ -114,7 +115,7 @@ func among(claims []*engine.Claim) func(*member) bool {
 func (a *acquisition) awaitProbes() {
 	ctx, cancel := a.Wait, func() {}
 	if wait := a.Options.Wait; 0 < wait && wait < backend.FirstAttemptLimit {
-		ctx, cancel = backend.WithTimeout(ctx, wait)
+		ctx, cancel = context.WithTimeout(ctx, wait)
 	}
 	defer cancel()
 	a.multi.awaitProbes(ctx)
@@ -129,6 +130,7 @@ func (a *acquisition) tryBatch(batch []*engine.Claim) outcome {
 	}
 	replied()
 	if busy != nil {
+		busy.MeetRefusal()
 		return busyAt(a.memberOf(busy))
 	}
 	return outcome{kind: unblocked}

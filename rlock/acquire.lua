@@ -5,6 +5,7 @@
 -- ARGV[3]  hold count before this call
 -- Reply    {1, count}   acquired
 --          {0, ttl ms}  held by another owner (-1: no TTL)
+--          {0, ms, 4}   kept by a lock delay
 --          {-1, 0}      the owner's hold is gone
 -- Idempotent: the count is raised to before + 1, not incremented.
 local owner, before = ARGV[2], tonumber(ARGV[3])
@@ -38,4 +39,4 @@ end
 -- on its stale TTL.
 redis.call('HDEL', KEYS[1], owner)
 if before > 0 then return {-1, 0} end
-return {0, redis.call('PTTL', KEYS[1])}
+return run('delay.refusal', {KEYS[1]}, 0, {''}, 0)

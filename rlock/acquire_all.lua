@@ -4,7 +4,7 @@
 -- ARGV[1]  number of locks, followed for each lock by: lease in ms, owner, 0
 -- Reply    {1, 1}            all acquired, each with a count of 1
 --          {0, count, ...}   all acquired
---          {i, {0, ttl ms}}  lock i is held by another owner; none is acquired
+--          {i, refusal}      lock i is taken, as acquire.lua replies; none is acquired
 -- Idempotent: a lock that the owner already has keeps its count.
 local n, lease, ownCount, ttl = tonumber(ARGV[1]), '', {}, {}
 for i = 1, n do
@@ -28,7 +28,7 @@ for i = 1, n do
       if type(count) == 'table' then return count end
       if count then return redis.error_reply('ERR hash value is not an integer') end
       redis.call('HDEL', KEYS[i], ARGV[3 * i]) -- no-op write: fails on a replica
-      return {i, {0, redis.call('PTTL', KEYS[i])}}
+      return {i, run('delay.refusal', {KEYS[i]}, 0, {''}, 0)}
     end
     ttl[i] = redis.call('PTTL', KEYS[i])
   end

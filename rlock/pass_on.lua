@@ -8,7 +8,7 @@
 -- ARGV[4]  "most", "least" or "exact": the lease is a bound for the TTL, or the TTL itself
 -- ARGV[5]  PUBLISH, SPUBLISH or BOTH; empty: do not publish
 -- ARGV[6]  channel
--- ARGV[7]  "queue": notify only the head of the queue, on channel .. head
+-- ARGV[7]  "queue": notify waiters in the queue, each on channel .. owner
 --          "write": the owner is the writer of a read/write lock
 -- Reply    {1, -1}  the ID has the lock
 --          {-1, 0}  neither the owner nor the ID has it
@@ -35,9 +35,23 @@ end
 redis.call('PEXPIRE', KEYS[1], lease) -- first: allowed when Redis is out of memory
 redis.call('HSET', KEYS[1], ARGV[2], '1')
 redis.call('HDEL', KEYS[1], ARGV[1])
--- Redisson's waiters sleep for the TTL that they last saw, which may now be too long.
-local channel = ARGV[6]
-if ARGV[7] == 'queue' then channel = channel .. (redis.call('LINDEX', KEYS[2], 0) or '') end
-if ARGV[5] == 'BOTH' then redis.pcall('SPUBLISH', channel, '0') end
-if ARGV[5] ~= '' then redis.pcall(ARGV[5] == 'BOTH' and 'PUBLISH' or ARGV[5], channel, '0') end
+if ARGV[5] == '' then return {1, -1} end
+local function notify(channel, message)
+  if ARGV[5] == 'BOTH' then redis.pcall('SPUBLISH', channel, message) end
+  redis.pcall(ARGV[5] == 'BOTH' and 'PUBLISH' or ARGV[5], channel, message)
+end
+-- Redisson's waiters sleep for the TTL that they last saw, which may now be too long. A lock
+-- delay can end by expiry, after the first of them has given up, so it wakes them all.
+local isDelay = ARGV[4] == 'exact'
+if ARGV[7] == 'queue' then
+  local waiters = redis.call('LRANGE', KEYS[2], '0', isDelay and '127' or '0')
+  notify(ARGV[6] .. (waiters[1] or ''), '0')
+  for i = 2, #waiters do
+    local mayBeRedisson = string.sub(waiters[i], 15, 15) == '4' -- the version of its UUID
+    if mayBeRedisson then notify(ARGV[6] .. waiters[i], '0') end
+  end
+else
+  notify(ARGV[6], '0') -- wakes one waiter in each process, even if it is not asleep yet
+  if isDelay then notify(ARGV[6], '1') end -- wakes all that are asleep
+end
 return {1, -1}

@@ -24,7 +24,7 @@ type RetryState struct {
 	Server      *Backend        // the client of that server; nil means Backend
 	Stop        <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
 	LastAttempt time.Time       // when the latest attempt began
-	ShortWait   *ShortWait      // its first attempt ends with any outcome; may be nil
+	Wait        *Wait           // its first attempt ends with any outcome; may be nil
 	// KeptLease is the lease of a lock that the call keeps during a grace period, or 0. Its
 	// attempts renew that lease.
 	KeptLease time.Duration
@@ -48,7 +48,7 @@ const logWaitFailureAfter = time.Second
 
 // RecordBusy records that another owner holds the lock, and resets the backoff.
 func (s *RetryState) RecordBusy() {
-	s.ShortWait.EndFirstAttempt()
+	s.Wait.EndFirstAttempt()
 	s.backOff, s.unrecognized, s.pauseEnd = LazyBackOff{}, UnrecognizedStreak{}, time.Time{}
 	s.busyAt, s.lastErr = time.Now(), nil
 }
@@ -59,7 +59,7 @@ func (s *RetryState) RecordBusy() {
 // because a caller makes no attempts while it is behind others in the local wait queue.
 // The exception is a polling call's last attempt, which has too little time to tell.
 func (s *RetryState) RecordError(err error, interrupted bool) {
-	s.ShortWait.EndFirstAttempt()
+	s.Wait.EndFirstAttempt()
 	if interrupted && (IsRecent(s.busyAt) || !s.pollEnd.IsZero() || s.lastErr != nil) {
 		return
 	}

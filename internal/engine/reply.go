@@ -18,6 +18,8 @@ type AcquireReply struct {
 	// try again if no notification arrives.
 	Reason     BusyReason
 	RetryAfter time.Duration
+	// DelayEnd is by when the lock delay ends that has the lock. It is zero if there is none.
+	DelayEnd time.Time
 
 	Token int64     // the fencing token of an acquired fenced lock
 	Free  int64     // the permits that are left after a semaphore was acquired
@@ -59,7 +61,13 @@ var causes = map[BusyReason]string{
 }
 
 // flagReasons maps the flag of a reply {0, ms, flag} to its reason.
-var flagReasons = map[int64]BusyReason{0: Taken, 1: WriterWaits, 2: Oversized, 3: QueueExists}
+var flagReasons = map[int64]BusyReason{0: Taken, 1: WriterWaits, 2: Oversized, 3: QueueExists, delayFlag: Held}
+
+const delayFlag = 4
+
+// DelayEnd returns by when a lock delay ends for which Redis has just reported the given TTL in
+// milliseconds. Redis keeps a key through its last millisecond.
+func DelayEnd(ttl int64) time.Time { return time.Now().Add(time.Duration(ttl+1) * time.Millisecond) }
 
 // A FairPlace is the state of a fair lock's queue after AcquireOrEnqueue.
 type FairPlace struct {
@@ -74,6 +82,7 @@ type FairPlace struct {
 //
 //	{1, ...}       acquired
 //	{0, ms}        held by another owner for ms; -1 means without a TTL
+//	{0, ms, 4}     kept by a lock delay for ms
 //	{0, ms, flag}  not acquired for the reason in flagReasons; try again after ms
 //	{-1, 0}        the hold or queue entry that the operation refers to is gone
 //
@@ -93,7 +102,9 @@ func DecodeAcquire(reply script.Reply) (AcquireReply, error) {
 	}
 	if len(reply.Values) == 3 {
 		flag, _ := reply.Values[2].(int64)
-		r.Reason = flagReasons[flag]
+		if r.Reason = flagReasons[flag]; flag == delayFlag {
+			r.DelayEnd = DelayEnd(v[1])
+		}
 	}
 	return r, nil
 }

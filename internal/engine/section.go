@@ -13,7 +13,7 @@ import (
 // holding.Section.
 
 // sectionBusy is the cause in the error of a call whose wait ended behind such a goroutine.
-const sectionBusy = "another reentrant call has its turn or its lock delay; this is normal for concurrent calls, but a nested call must use that hold's context"
+const sectionBusy = "another reentrant call has its turn; this is normal for concurrent calls, but a nested call must use that hold's context"
 
 // reenterInTurn is reenter for a call that first waits until o's other reentrant holds have
 // ended, except for those in which it is nested.
@@ -41,18 +41,41 @@ func (a *acquisition) enter(waitCtx context.Context, section *holding.Section, s
 	if section.TryEnter() {
 		return nil
 	}
-	if !a.singleAttempt {
+	a.meetObstacle(section)
+	_, stays := a.delayPause()
+	if !a.singleAttempt || stays {
+		if a.singleAttempt {
+			delayEnd, _ := a.stay.state()
+			limited, cancel := context.WithDeadline(waitCtx, a.attemptAfter(delayEnd))
+			defer cancel()
+			waitCtx = limited
+		}
 		span.Waiting()
-		a.shortWait.EndFirstAttempt()
+		a.limit.EndFirstAttempt()
 		if section.Enter(waitCtx, a.backend.Closed) {
 			return nil
 		}
+		a.meetObstacle(section)
+	} else if section.TryEnter() { // the obstacle may have been a delay that has just ended
+		return nil
 	}
 	if section.IsStalled() {
 		return a.backend.FinalError(a.ctx, backend.Failure{Err: ownerBusyError{}, Confirmed: true})
 	}
-	busy := backend.WithContextError(a.ctx, backend.BusyError(time.Time{}, sectionBusy))
-	return a.backend.FinalError(a.ctx, backend.Failure{Busy: busy})
+	busy := backend.BusyError(time.Time{}, sectionBusy)
+	if delayEnd, onlyDelays := a.stay.state(); onlyDelays {
+		busy = backend.DelayError(delayEnd)
+	}
+	return a.backend.FinalError(a.ctx, backend.Failure{Busy: backend.WithContextError(a.ctx, busy)})
+}
+
+// meetObstacle applies the rule in stay.go to what keeps section out.
+func (a *acquisition) meetObstacle(section *holding.Section) {
+	if isBusy, delayEnd := section.Obstacle(); isBusy {
+		a.meetHolder(0)
+	} else if !delayEnd.IsZero() {
+		a.meetDelay(delayEnd)
+	}
 }
 
 // Enter enters the section of the multi or quorum lock call to which c belongs, or returns the

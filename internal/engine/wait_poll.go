@@ -57,7 +57,10 @@ func (a *acquisition) poll(policy backoff.BackOff) (h *holding.Hold, waited bool
 		case lockBusy:
 			retry.RecordBusy()
 			a.span.Waiting()
-			pause := retry.NextPoll(a.ctx, a.waitCtx, policy, a.timeToPoll())
+			pause, stays := a.delayPause()
+			if !stays {
+				pause = retry.NextPoll(a.ctx, a.waitCtx, policy, a.timeToPoll())
+			}
 			keepWaiting = a.backend.Sleep(a.waitCtx, pause, a.backend.Closed)
 			if !keepWaiting && a.waitCtx.Err() == nil && a.backend.Running.Err() == nil {
 				return nil, false, a.busyError(a.holderExpiry) // the policy returned backoff.Stop

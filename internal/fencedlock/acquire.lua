@@ -12,6 +12,7 @@
 -- ARGV[7]  channel
 -- Reply    {1, count, token as text}  acquired
 --          {0, ttl ms}                held by another owner (-1: no TTL)
+--          {0, ms, 4}                 kept by a lock delay
 --          {-1, 0}                    the owner's hold, or the transfer, is gone
 -- Idempotent: a duplicate finds the owner's hold and returns the stored token.
 local owner, before, transferID = ARGV[2], tonumber(ARGV[3]), ARGV[5]
@@ -30,7 +31,7 @@ if not count and (before > 0 or transferID ~= '' and redis.call('HEXISTS', KEYS[
 end
 if not count and transferID == '' and redis.call('EXISTS', KEYS[1]) == 1 then
   redis.call('HDEL', KEYS[1], owner)
-  return {0, redis.call('PTTL', KEYS[1])}
+  return run('delay.refusal', {KEYS[1]}, 0, {''}, 0)
 end
 
 -- The token is an int64. It is handled as text because Lua numbers are exact only up to

@@ -137,12 +137,17 @@ func (c *Client) ID() string { return c.id }
 // NewOwner returns an owner with a new ID that does not hold the lock yet. lease is the
 // longest time that its first acquire can leave state in Redis.
 func (r *Resource) NewOwner(lease time.Duration) *Owner {
-	o := &Owner{Resource: r, backend: r.Backend, ID: r.Client.NewID(), lease: lease, jitter: r.Backend.RenewalJitter}
-	if r.OwnerID != nil {
-		o.ID = r.OwnerID(o.ID)
-	}
+	o := &Owner{Resource: r, backend: r.Backend, ID: r.storedID(r.Client.NewID()), lease: lease, jitter: r.Backend.RenewalJitter}
 	o.holds = o.holdStorage[:0]
 	return o
+}
+
+// storedID returns an owner's ID in the form that the lock type stores.
+func (r *Resource) storedID(id string) string {
+	if r.OwnerID != nil {
+		return r.OwnerID(id)
+	}
+	return id
 }
 
 // NewID returns "<client id>:<number>" with a random number of 16 digits. That fits

@@ -3,6 +3,8 @@ package holding
 import (
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/lockdelay"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -17,12 +19,12 @@ import (
 //     the owner afterwards. A duplicate finds the placeholder and changes nothing.
 //   - A renewal that is still in flight does not find the owner, so it cannot raise the TTL.
 //   - If the process is paused or killed, the placeholder expires.
-//   - Otherwise the client releases the placeholder when the delay ends. Its ID is never used
-//     again, so that release cannot affect a later holder, however late it is.
+//   - Otherwise the client releases the placeholder when the delay ends. That release
+//     affects neither a later holder nor a later delay, however late it is; see package lockdelay.
 //   - Close waits for that release unless the delay is long. An expiry would also delete data
 //     that the application has meanwhile stored under the lock's name.
-//   - Redisson sees an ordinary owner. Its waiters need the notification of that release,
-//     because the move wakes only one of them in each process.
+//   - Redisson sees an ordinary owner. The move wakes all its waiters, so they know when the
+//     placeholder expires even if nobody is left to release it.
 //
 // A hold that is already lost gets no delay, because its lock is gone or is being released.
 
@@ -46,10 +48,27 @@ func (h *Hold) DelayRelease(delay time.Duration) {
 	end := time.Now().Add(delay)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.endCause == nil {
-		o.extendMinHold(end)
-		o.minHold.isLockDelay = o.minHold.isLockDelay || o.minHold.until.Equal(end)
+	if o.endCause != nil {
+		return
 	}
+	if o.minHold == nil || !time.Now().Before(o.minHold.until) {
+		d := lockdelay.New(o.Resource.storedID(lockdelay.Owner))
+		o.minHold = &minHold{passOn: o.Resource.PassOn, placeholderID: d.ID, delay: d}
+	}
+	if k := o.minHold; end.After(k.until) {
+		k.until, k.isLockDelay = end, true
+	}
+}
+
+// A delayDriver releases the placeholder of one lock delay, and not that of a later one.
+type delayDriver struct {
+	Driver
+	delay *lockdelay.Delay
+}
+
+// Release implements Driver.
+func (d delayDriver) Release(key, owner string, after int, publish string) script.Op {
+	return d.delay.Guard(d.Driver.Release(key, owner, after, publish))
 }
 
 // A delayTimer releases a placeholder when the lock delay ends.
@@ -61,8 +80,12 @@ type delayTimer struct {
 
 // scheduleDelayEnd starts the delayTimer once Redis has confirmed the move. o.mu must be held.
 func (o *Owner) scheduleDelayEnd() {
+	r := *o.Resource
+	if r.HoldValue = ""; o.minHold.delay != nil {
+		r.Driver = delayDriver{r.Driver, o.minHold.delay}
+	}
 	t := &delayTimer{placeholder: &Owner{
-		Resource: o.Resource, backend: o.backend, ID: o.minHold.placeholderID, lease: placeholderRetries,
+		Resource: &r, backend: o.backend, ID: o.minHold.placeholderID, lease: placeholderRetries,
 	}}
 	if t.delaysClose = time.Until(o.minHold.until) <= maxAwaitedDelay; t.delaysClose {
 		o.backend.Background.Add()

@@ -3,6 +3,7 @@ package holding
 import (
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/lockdelay"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -14,15 +15,22 @@ type minHold struct {
 	isLockDelay   bool   // until is the end of a lock delay
 	placeholderID string // the ID that holds the lock after the last Unlock
 	passedOn      bool   // Redis has confirmed the move to placeholderID
+	// delay is set if callers can recognize the placeholder as a lock delay. One that begins
+	// during WithMinHold must look like a holder instead.
+	delay *lockdelay.Delay
 }
 
 // extendMinHold makes the minimum hold time last at least until the given time. o.mu must
 // be held.
 func (o *Owner) extendMinHold(until time.Time) {
 	if o.minHold == nil {
-		o.minHold = &minHold{passOn: o.Resource.PassOn, placeholderID: o.Resource.NewOwner(0).ID}
+		o.minHold = &minHold{passOn: o.Resource.PassOn}
 	}
-	if k := o.minHold; until.After(k.until) {
+	k := o.minHold
+	if k.placeholderID == "" || k.delay != nil && time.Now().Before(until) {
+		k.placeholderID, k.delay = o.Resource.NewOwner(0).ID, nil
+	}
+	if until.After(k.until) {
 		k.until, k.isLockDelay = until, false
 	}
 }
@@ -60,7 +68,11 @@ func (k *minHold) op(key, owner, publish string) (op script.Op, lasts bool) {
 	case rest <= 0:
 		return op, false
 	case k.isLockDelay:
-		return k.passOn(key, owner, k.placeholderID, rest+placeholderMargin, Exactly, publish), true
+		op = k.passOn(key, owner, k.placeholderID, rest+placeholderMargin, Exactly, publish)
+		if k.delay != nil {
+			op = k.delay.Guard(op)
+		}
+		return op, true
 	default:
 		return k.passOn(key, owner, k.placeholderID, rest, AtMost, publish), true
 	}

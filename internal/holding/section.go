@@ -45,6 +45,8 @@ type level struct {
 	// users counts the section and the nested calls that wait or have entered. A goroutine may
 	// outlive the section that started it, so the outer gate opens only after the last user.
 	users int
+	// delayEnd is when the section's lock delay ends. It is set when its hold has ended.
+	delayEnd time.Time
 }
 
 // A Section is the critical section of one reentrant call. A nil *Section belongs to a call
@@ -96,12 +98,18 @@ func (s *Section) queueIn(chain *Sections) (outer *level) {
 	if chain.innermost == nil {
 		chain.innermost = &level{chain: chain, gate: make(chan struct{}, 1), users: 1}
 	}
+	outer = s.outerIn(chain)
+	if outer.users++; len(outer.gate) == 0 {
+		chain.acquiringSince = time.Time{}
+	}
+	return outer
+}
+
+// outerIn returns the innermost level of chain in which s is nested. chain.mu must be held.
+func (s *Section) outerIn(chain *Sections) (outer *level) {
 	outer = chain.innermost
 	for outer.outer != nil && (outer.section == nil || !s.isNestedIn(outer.section)) {
 		outer = outer.outer
-	}
-	if outer.users++; len(outer.gate) == 0 {
-		chain.acquiringSince = time.Time{}
 	}
 	return outer
 }
@@ -161,9 +169,12 @@ func (s *Section) Leave() {
 	}
 	levels := s.levels
 	s.levels = nil
+	delay := time.Duration(s.delay.Load())
 	for _, l := range levels {
 		l.chain.mu.Lock()
-		l.section = nil
+		if l.section = nil; delay != 0 {
+			l.delayEnd = time.Now().Add(delay)
+		}
 		l.chain.mu.Unlock()
 	}
 	open := func() {
@@ -171,7 +182,7 @@ func (s *Section) Leave() {
 			l.dropUser()
 		}
 	}
-	if delay := time.Duration(s.delay.Load()); delay > 0 {
+	if delay > 0 {
 		time.AfterFunc(delay, open)
 	} else {
 		open()

@@ -23,6 +23,21 @@ func (s *Section) TryEnter() bool {
 	return outer == nil
 }
 
+// Obstacle reports what keeps out s, which is not entered: the turn of another call, or else
+// lock delays that last until delayEnd. If nothing does, both results are zero.
+func (s *Section) Obstacle() (isBusy bool, delayEnd time.Time) {
+	for _, chain := range s.chains {
+		chain.mu.Lock()
+		if chain.innermost != nil {
+			for l, outer := chain.innermost, s.outerIn(chain); l != outer; l = l.outer {
+				isBusy, delayEnd = isBusy || l.section != nil, later(delayEnd, l.delayEnd)
+			}
+		}
+		chain.mu.Unlock()
+	}
+	return isBusy, delayEnd
+}
+
 // Enter waits until the section is entered, and returns false if wait or closed is done first.
 //
 // A multi lock needs several chains, which may never be free together, so it must keep its

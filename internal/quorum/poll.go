@@ -29,6 +29,9 @@ func (a *Acquisition) awaitPoll(retry *backend.RetryState, policy backoff.BackOf
 		// Callers with equal intervals would otherwise split the vote again.
 		group.Sleep(a.wait, rand.N(2*roundTrip+time.Millisecond))
 	}
-	pause := retry.NextPoll(a.ctx, a.wait, policy, roundTrip+a.Reserve)
+	pause, stays := a.Members[0].Claim.DelayPause()
+	if !stays {
+		pause = retry.NextPoll(a.ctx, a.wait, policy, roundTrip+a.Reserve)
+	}
 	return pause != backoff.Stop && group.Sleep(a.wait, pause)
 }

@@ -12,6 +12,7 @@
 -- Reply    {1, count}   acquired
 --          {0, ttl ms}  held by a writer or a plain lock (-1: no TTL)
 --          {0, ms, 1}   yielding to a waiting writer; try again after ms
+--          {0, ms, 4}   kept by a lock delay
 --          {-1, 0}      the reader's hold is gone
 -- Idempotent: the count is raised to before + 1, not incremented.
 local reader, before = ARGV[2], tonumber(ARGV[3])
@@ -44,7 +45,8 @@ if not count then
   if wait or before > 0 then
     redis.call('HDEL', KEYS[1], reader) -- no-op write: fails on a replica
     if before > 0 then return {-1, 0} end
-    return {0, wait, markTTL and 1}
+    if markTTL then return {0, wait, 1} end
+    return run('delay.refusal', {KEYS[1]}, 0, {':write'}, 0)
   end
 end
 if not count or redis.call('PTTL', KEYS[2]) < lease then redis.call('SET', KEYS[2], '1', 'PX', ARGV[1]) end

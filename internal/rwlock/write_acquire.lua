@@ -8,6 +8,7 @@
 -- Reply    {1, count}   acquired
 --          {0, ttl ms}  held by other owners or a plain lock (-1: no TTL)
 --          {0, ms, 0}   held by readers, and a mark was left; try again after ms
+--          {0, ms, 4}   kept by a lock delay
 --          {-1, 0}      the writer's hold is gone
 -- Idempotent: the count is raised to before + 1, not incremented.
 local writer, before = ARGV[2], tonumber(ARGV[3])
@@ -29,7 +30,9 @@ if not count and (before > 0 or ttl ~= -2) then
     -- The writer must try again before its mark expires.
     return {0, math.min(ttl < 0 and 1e9 or ttl, ARGV[4] / 2), 0}
   end
-  return {0, ttl}
+  -- A third field is a reader, which a former writer may have left during its delay.
+  if redis.call('HLEN', KEYS[1]) > 2 then return {0, ttl} end
+  return run('delay.refusal', {KEYS[1]}, 0, {':write'}, 0)
 end
 if count then -- the application may have stored a mode of its own since
   redis.call('HSET', KEYS[1], writer, math.max(tonumber(count) or 0, before + 1))

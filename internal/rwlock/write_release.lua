@@ -35,7 +35,7 @@ if size > 2 and redis.call('HEXISTS', KEYS[1], writer) == 1 then
   local hash = redis.call('HGETALL', KEYS[1])
   for f = 1, #hash, 2 do
     local remaining = 0
-    for i = tonumber(hash[f + 1]) or 0, 1, -1 do
+    for i = hash[f] ~= writer and tonumber(hash[f + 1]) or 0, 1, -1 do
       remaining = math.max(remaining, redis.call('PTTL', prefix .. hash[f] .. ':rwlock_timeout:' .. i))
     end
     -- The key may only be missing because the slot is migrating. In that case a command

@@ -290,3 +290,18 @@ func TestTheCompleteACLAllowsAnotherDatabaseAndAClientName(t *testing.T) {
 		z.WantError("Check", z.NewClient(rdb, withShopPrefix).Check(z.Ctx()), nil)
 	})
 }
+
+func TestTheMinimalACLCanTellALockDelayFromAHolder(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		fixture.SetUser(t, []*redistest.Server{server}, fixture.DocumentedACL(t, fixture.ServerACL))
+		rdb := dialServer(server)()
+		t.Cleanup(func() { _ = rdb.Close() })
+		lock := fixture.NewClient(t, rdb).RLock("shop:orders")
+		for _, result := range []error{context.Canceled, nil} {
+			err := lock.Do(t.Context(), func(context.Context) error { return result }, holdfast.WithWait(0))
+			fixture.WantError(t, "Do", err, result)
+		}
+	})
+}

@@ -10,7 +10,7 @@ import (
 
 // The lazy context and a standard one are observed before and after they end, with every
 // pair of methods, because some methods start the timer and others do not.
-func TestWithTimeoutBehavesLikeTheStandardOne(t *testing.T) {
+func TestAWaitBehavesLikeAStandardTimeout(t *testing.T) {
 	type key struct{}
 	errParent := errors.New("the parent's cause")
 	observers := map[string]func(context.Context) any{
@@ -42,7 +42,8 @@ func TestWithTimeoutBehavesLikeTheStandardOne(t *testing.T) {
 					defer stop()
 					parent, cancelParent := context.WithCancelCause(parent)
 					defer cancelParent(nil)
-					lazy, cancelLazy := WithTimeout(parent, time.Minute)
+					wait := NewWait(parent, time.Minute)
+					lazy, cancelLazy := ReportExpiry(wait), wait.Cancel
 					defer cancelLazy()
 					standard, cancel := context.WithTimeout(parent, time.Minute)
 					defer cancel()
@@ -72,9 +73,10 @@ func TestWithTimeoutBehavesLikeTheStandardOne(t *testing.T) {
 // timeout's own channel one tick before it.
 func TestATimeoutStartsOnlyIfItPrecedesTheNextTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := WithTimeout(t.Context(), 2*tickInterval)
-		defer cancel()
-		if doneUntilTick(ctx) != t.Context().Done() || ctx.Err() != nil || ctx.(*lazyTimeout).timed != nil {
+		ctx := NewWait(t.Context(), 2*tickInterval)
+		ctx.EndFirstAttempt()
+		defer ctx.Cancel()
+		if doneUntilTick(ctx) != t.Context().Done() || ctx.Err() != nil || ctx.timed != nil {
 			t.Error("got a timer two ticks before the deadline, want only the parent's channel")
 		}
 		time.Sleep(tickInterval)
