@@ -230,6 +230,13 @@ func checkPlaceholders(z *restored) {
 	z.wantTry(minimum, nil)
 }
 
+func checkLockDelay(z *restored) {
+	delayed := z.Client.RLock("delayed")
+	z.wantTry(delayed, holdfast.ErrUnavailable)
+	time.Sleep(storedLease)
+	z.wantTry(delayed, nil)
+}
+
 // A waiter's span links to the holder's. Format 2 stored no span, and the CLI's test
 // covers the other fields.
 func checkClientKeys(z *restored) {

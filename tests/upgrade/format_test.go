@@ -17,7 +17,7 @@ import (
 )
 
 // currentFormat is the stored format that this version writes.
-const currentFormat = 9
+const currentFormat = 10
 
 var recordAs = flag.String("record", "", "record the current format's snapshot, and name this `commit` in it")
 
@@ -47,6 +47,7 @@ var storedObjects = []struct {
 	{name: "epoch markers", since: 8, write: writeEpochMarkers, check: checkEpochMarkers},
 	{name: "origins of rates", since: 9, write: writeRateOrigins, check: checkRateOrigins},
 	{name: "twins", since: 9, write: writeTwins, check: checkTwins},
+	{name: "a lock delay", since: 10, write: writeLockDelay, check: checkLockDelay},
 }
 
 // This version continues from the keys of every stored format. It also continues from its

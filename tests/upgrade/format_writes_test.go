@@ -127,6 +127,10 @@ func writePlaceholders(r *recorder) {
 	r.must(h.Unlock(r.Context()))
 }
 
+func writeLockDelay(r *recorder) {
+	_ = r.client.RLock("delayed").Do(r.Context(), func(context.Context) error { return context.Canceled }, holdfast.WithLockDelay(storedLease))
+}
+
 // writeClientKeys makes billing hold "traced" in a sampled span. shop waits for that lock
 // while it holds "outer".
 func writeClientKeys(r *recorder) {
