@@ -80,8 +80,9 @@ func WithLease(lease time.Duration) AcquireOption {
 // effect, but prefer a wait that is shorter than the deadline: under overload, a call
 // acquires near the end of its wait, and needs time for its work.
 //
-// A call that times out or is canceled may take up to 100 ms longer to leave a fair
-// lock's queue, withdraw a waiting writer or release the members of a multi lock.
+// A call that times out or is canceled may take up to 100 ms longer to release what it
+// acquired and to leave its queue. With a distant server, the limit is five round trips, and
+// at most a second. A lock delay can prolong the wait; see [WithLockDelay].
 func WithWait(wait time.Duration) AcquireOption {
 	return func(a *locking.Acquire) { a.Wait, a.Bounded = wait, true }
 }

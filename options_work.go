@@ -25,7 +25,7 @@ func newWork(l locking.Named, fn func(context.Context) error, opts []AcquireOpti
 
 // WithDetachedWork makes the context of a call to Do limit only the wait. Once the function
 // has started, neither a cancellation nor a deadline of that context interrupts it, as in
-// Java. Use it for work that writes data, such as a payment or a database transaction.
+// Java. Use it for long work that must finish after its caller has left.
 //
 // The function's context keeps the values of the caller's. It is canceled if the lock is
 // lost or its client is closed, and likewise for every hold that the caller's context
@@ -36,21 +36,25 @@ func WithDetachedWork() AcquireOption {
 	return func(a *locking.Acquire) { a.Detached = true }
 }
 
-// WithLockDelay sets how long a lock stays taken after the function of Do was interrupted. A
-// database may still apply a write whose caller has stopped waiting, and the next holder must
-// not read before that. Prefer [WithDetachedWork], which keeps the caller from interrupting
-// the write. If the work must stop when its caller gives up, choose a delay that is longer
-// than its slowest write.
+// WithLockDelay sets how long a lock stays taken after the function of Do was interrupted, and
+// lets the caller's context interrupt it at any time. A database may still apply a write whose
+// caller has stopped waiting, and the next holder must not read before that. Choose a delay that
+// is longer than the slowest write.
 //
-// The function counts as interrupted if it returns a context's error, or if it fails or panics
-// after its own context is done. Do then still returns immediately. The delay ends on time
-// even if the process exits, and waiters are notified. Meanwhile the lock has a holder without
-// a value, and a single attempt finds it busy. The delay may outlast a fixed lease, but a lock
-// that was already lost has none.
+// Without this option, the caller's context cannot interrupt the function's first second, unless
+// it has a fixed lease of less than 2 seconds. The delay is then 3 seconds after an interruption
+// that follows that second. After an earlier one, such as the function's own timeout, it is
+// 500 ms, or 100 ms if the call waited for longer than it worked.
 //
-// The default is 500 ms. A call that waited for longer than it worked has a shorter delay,
-// because its lock may be overloaded. That is 100 ms, or twice the client's longest recent
-// work under that lock if that is less, but at least 20 ms.
+// The function counts as interrupted if its context is done when it returns, if it returns a
+// context's error, or if it fails or panics after the caller's context is done. Do then still
+// returns immediately. The delay ends on time even if the process exits. It may outlast a fixed
+// lease, but a lock that was already lost has none.
+//
+// Meanwhile the lock has the owner "holdfast-lock-delay:1000000000000000", without a value. A
+// call that only the delay keeps out waits for its end, even if it is a single attempt or a
+// reentry. If that would take more than a quarter of the time that its context has after its
+// wait, it returns [ErrUnavailable] when the wait ends.
 //
 // The delay must be between 1 ms and ten years, or 0 to release the lock immediately. Only
 // exclusive locks have a delay, and only in Do. For other calls, a positive one is an error.

@@ -70,7 +70,7 @@ func (s *PermitSemaphore) TryAcquire(ctx context.Context, n int, wait, lease tim
 // fn, joined with ErrLost if the hold was lost. As for a [Lock], a failed release
 // is retried in the background and not returned.
 //
-// Permits have no lock delay, so use [WithDetachedWork] if ctx must not interrupt a write.
+// Permits have no lock delay, so ctx interrupts fn at any time, unless [WithDetachedWork] is given.
 func (s *PermitSemaphore) Do(
 	ctx context.Context, n int, fn func(context.Context) error, opts ...AcquireOption,
 ) error {

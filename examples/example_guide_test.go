@@ -20,7 +20,7 @@ func readmeTryLock(ctx context.Context, lock holdfast.Lock, work task) error {
 		return err // ErrNotAcquired if the lock stayed busy
 	}
 	defer hold.Unlock(ctx) // in case work panics
-	err = work(hold.Context(ctx))
+	err = work(hold.Context(context.WithoutCancel(ctx)))
 	if unlockErr := hold.Unlock(ctx); errors.Is(unlockErr, holdfast.ErrLost) {
 		return errors.Join(err, unlockErr) // for example, the lease expired
 	}
@@ -29,7 +29,7 @@ func readmeTryLock(ctx context.Context, lock holdfast.Lock, work task) error {
 
 func updateOrder(ctx context.Context, client *holdfast.Client, id string, update task) error {
 	order := client.RLock("lock:orders:" + id)
-	return order.Do(ctx, update, holdfast.WithWait(2*time.Second), holdfast.WithDetachedWork())
+	return order.Do(ctx, update, holdfast.WithWait(2*time.Second))
 }
 
 func printInTurn(ctx context.Context, client *holdfast.Client, printJob task) error {
@@ -42,7 +42,7 @@ func transfer(ctx context.Context, client *holdfast.Client, from, to string, mov
 		client.RLock("lock:accounts:"+from),
 		client.RLock("lock:accounts:"+to),
 	)
-	return accounts.Do(ctx, moveMoney, holdfast.WithWait(5*time.Second), holdfast.WithDetachedWork())
+	return accounts.Do(ctx, moveMoney, holdfast.WithWait(5*time.Second))
 }
 
 func writeLedger(ctx context.Context, client *holdfast.Client, write func(context.Context, int64) error) error {

@@ -69,7 +69,7 @@ func newHandler(client *holdfast.Client, work func(context.Context) error) http.
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders/{id}", func(w http.ResponseWriter, r *http.Request) {
 		lock := client.RLock("lock:orders:" + r.PathValue("id"))
-		if err := lock.Do(r.Context(), work, holdfast.WithWait(10*time.Second), holdfast.WithDetachedWork()); err != nil {
+		if err := lock.Do(r.Context(), work, holdfast.WithWait(10*time.Second)); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
