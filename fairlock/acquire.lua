@@ -42,10 +42,11 @@ local function score(entry) return tonumber(redis.call('ZSCORE', expiries, entry
 
 -- Read before writing. During a slot migration, a key that the script has emptied no
 -- longer exists on this node, and accessing it again is an error.
-local held = redis.call('EXISTS', name) == 1
+local ttl = redis.call('PTTL', name)
+local held = ttl ~= -2
+if not held then ttl = 0 end
 local count = held and redis.call('HGET', name, owner)
 if count and not tonumber(count) then return redis.error_reply('ERR hash value is not an integer') end
-local ttl = held and redis.call('PTTL', name) or 0
 local length = redis.call('LLEN', queue)
 local oldScore = score(owner)
 

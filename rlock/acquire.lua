@@ -5,7 +5,7 @@
 -- ARGV[3]  hold count before this call
 -- Reply    {1, count}   acquired
 --          {0, ttl ms}  held by another owner (-1: no TTL)
---          {0, ms, 4}   kept by a lock delay
+--          {0, ms, 4}   kept by a lock delay; see package lockdelay
 --          {-1, 0}      the owner's hold is gone
 -- Idempotent: the count is raised to before + 1, not incremented.
 local owner, before = ARGV[2], tonumber(ARGV[3])
@@ -14,7 +14,8 @@ if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
 end
 local lease = ARGV[1] -- kept as a string: Redis is slow to format Lua numbers
 
-if before == 0 and redis.call('EXISTS', KEYS[1]) == 0 then
+local ttl = redis.call('PTTL', KEYS[1]) -- -2: the lock is free
+if before == 0 and ttl == -2 then
   redis.call('HSET', KEYS[1], owner, '1')
   local result = redis.pcall('PEXPIRE', KEYS[1], lease)
   if type(result) == 'table' and result.err then
@@ -31,7 +32,7 @@ if count then
   if not tonumber(count) then return redis.error_reply('ERR hash value is not an integer') end
   count = math.max(tonumber(count), before + 1)
   redis.call('HSET', KEYS[1], owner, count)
-  if redis.call('PTTL', KEYS[1]) < tonumber(lease) then redis.call('PEXPIRE', KEYS[1], lease) end
+  if ttl < tonumber(lease) then redis.call('PEXPIRE', KEYS[1], lease) end
   return {1, count}
 end
 
@@ -39,4 +40,5 @@ end
 -- on its stale TTL.
 redis.call('HDEL', KEYS[1], owner)
 if before > 0 then return {-1, 0} end
-return run('delay.refusal', {KEYS[1]}, 0, {''}, 0)
+local isDelay = ttl >= 0 and redis.call('HEXISTS', KEYS[1], 'holdfast-lock-delay:1000000000000000') == 1
+return {0, ttl, isDelay and 4 or nil}

@@ -17,7 +17,8 @@ for i = 1, n do
 end
 
 for i = 1, n do
-  if redis.call('EXISTS', KEYS[i]) == 1 then
+  ttl[i] = redis.call('PTTL', KEYS[i]) -- -2: the lock is free
+  if ttl[i] ~= -2 then
     local count = redis.pcall('HGET', KEYS[i], ARGV[3 * i])
     ownCount[i] = type(count) == 'string' and tonumber(count) -- set for a duplicate call
     if not ownCount[i] then
@@ -28,9 +29,9 @@ for i = 1, n do
       if type(count) == 'table' then return count end
       if count then return redis.error_reply('ERR hash value is not an integer') end
       redis.call('HDEL', KEYS[i], ARGV[3 * i]) -- no-op write: fails on a replica
-      return {i, run('delay.refusal', {KEYS[i]}, 0, {''}, 0)}
+      local isDelay = ttl[i] >= 0 and redis.call('HEXISTS', KEYS[i], 'holdfast-lock-delay:1000000000000000') == 1
+      return {i, {0, ttl[i], isDelay and 4 or nil}}
     end
-    ttl[i] = redis.call('PTTL', KEYS[i])
   end
 end
 

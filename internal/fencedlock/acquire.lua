@@ -29,9 +29,11 @@ if not count and (before > 0 or transferID ~= '' and redis.call('HEXISTS', KEYS[
   redis.call('HDEL', KEYS[1], owner) -- no-op write: fails on a replica
   return {-1, 0}
 end
-if not count and transferID == '' and redis.call('EXISTS', KEYS[1]) == 1 then
+local ttl = redis.call('PTTL', KEYS[1]) -- -2: the lock is free
+if not count and transferID == '' and ttl ~= -2 then
   redis.call('HDEL', KEYS[1], owner)
-  return run('delay.refusal', {KEYS[1]}, 0, {''}, 0)
+  local isDelay = ttl >= 0 and redis.call('HEXISTS', KEYS[1], 'holdfast-lock-delay:1000000000000000') == 1
+  return {0, ttl, isDelay and 4 or nil}
 end
 
 -- The token is an int64. It is handled as text because Lua numbers are exact only up to
@@ -63,7 +65,7 @@ local takingUp = transferID ~= '' and not count
 count = math.max(tonumber(count) or 0, before + 1)
 redis.call('HSET', KEYS[1], owner, count)
 if transferID ~= '' then redis.call('HDEL', KEYS[1], transferID) end
-if takingUp or redis.call('PTTL', KEYS[1]) < tonumber(ARGV[1]) then
+if takingUp or ttl < tonumber(ARGV[1]) then
   local result = redis.pcall('PEXPIRE', KEYS[1], ARGV[1])
   if type(result) == 'table' and result.err then
     -- Rejected, for example by an ACL. A lock without a TTL would never expire.

@@ -21,22 +21,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Owner is the placeholder that has a lock during its delay. refusal.lua and the fair
-// lock's acquire.lua have the same text.
+// Owner is the placeholder that has a lock during its delay. Each acquire script has the same
+// text, because a call of a shared script would slow down every refusal.
 const Owner = "holdfast-lock-delay:1000000000000000"
 
-var (
-	//go:embed guard.lua
-	guardSource string
-	//go:embed refusal.lua
-	refusalSource string
+//go:embed guard.lua
+var guardSource string
 
-	guard   = script.New("delay.guard", guardSource)
-	refusal = script.New("delay.refusal", refusalSource)
-)
+var guard = script.New("delay.guard", guardSource)
 
-// Scripts returns the Lua scripts of this package, which those of every lock type call.
-func Scripts() []*script.Script { return []*script.Script{guard, refusal} }
+// Scripts returns the Lua scripts of this package.
+func Scripts() []*script.Script { return []*script.Script{guard} }
 
 // A Delay identifies one lock delay.
 type Delay struct {

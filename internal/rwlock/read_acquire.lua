@@ -27,7 +27,7 @@ if not prefix or KEYS[2] ~= prefix .. reader .. ':rwlock_timeout:1' then
 end
 local lease, maxYield = tonumber(ARGV[1]), tonumber(ARGV[5])
 local ttl = redis.call('PTTL', KEYS[1]) -- -2: the lock is free
-local values = ttl == -2 and {} or redis.call('HMGET', KEYS[1], 'mode', reader)
+local values = ttl == -2 and {} or redis.call('HMGET', KEYS[1], 'mode', reader, 'holdfast-lock-delay:1000000000000000:write')
 local mode, count = values[1], values[2]
 if not count and mode and mode ~= 'write' then
   -- The application's hash may have a field of that name too.
@@ -45,8 +45,7 @@ if not count then
   if wait or before > 0 then
     redis.call('HDEL', KEYS[1], reader) -- no-op write: fails on a replica
     if before > 0 then return {-1, 0} end
-    if markTTL then return {0, wait, 1} end
-    return run('delay.refusal', {KEYS[1]}, 0, {':write'}, 0)
+    return {0, wait, markTTL and 1 or values[3] and ttl >= 0 and 4 or nil}
   end
 end
 if not count or redis.call('PTTL', KEYS[2]) < lease then redis.call('SET', KEYS[2], '1', 'PX', ARGV[1]) end

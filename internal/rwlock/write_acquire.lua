@@ -16,11 +16,12 @@ if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
 end
 local ttl = redis.call('PTTL', KEYS[1]) -- -2: the lock is free
-local count = ttl ~= -2 and redis.call('HGET', KEYS[1], writer)
+local values = ttl == -2 and {} or redis.call('HMGET', KEYS[1], writer, 'mode', 'holdfast-lock-delay:1000000000000000:write')
+local count, mode, delay = values[1], values[2], values[3]
 if not count and (before > 0 or ttl ~= -2) then
   redis.call('HDEL', KEYS[1], writer) -- no-op write: fails on a replica
   if before > 0 then return {-1, 0} end
-  if ARGV[4] ~= '0' and redis.call('HGET', KEYS[1], 'mode') == 'read' then
+  if ARGV[4] ~= '0' and mode == 'read' then
     -- The reply below would hide from the client that the key has no lease.
     local checked = (ttl < 0 or ttl >= 1e12) and run('data.check', {KEYS[1]}, 0, {'some', ''}, 0)
     if checked and checked.err then return checked end
@@ -31,8 +32,7 @@ if not count and (before > 0 or ttl ~= -2) then
     return {0, math.min(ttl < 0 and 1e9 or ttl, ARGV[4] / 2), 0}
   end
   -- A third field is a reader, which a former writer may have left during its delay.
-  if redis.call('HLEN', KEYS[1]) > 2 then return {0, ttl} end
-  return run('delay.refusal', {KEYS[1]}, 0, {':write'}, 0)
+  return {0, ttl, delay and ttl >= 0 and redis.call('HLEN', KEYS[1]) == 2 and 4 or nil}
 end
 if count then -- the application may have stored a mode of its own since
   redis.call('HSET', KEYS[1], writer, math.max(tonumber(count) or 0, before + 1))

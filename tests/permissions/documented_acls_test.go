@@ -19,8 +19,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// optionalRules are the rules that docs/security.md describes as not required.
-var optionalRules = []string{"+unsubscribe", "+sunsubscribe", "+ping", "+info", "+pubsub|shardnumsub", "+asking"}
+// optionalRules are the rules that docs/security.md describes as not required, and EXISTS. Only
+// other lock types and features need that, and the last release.
+var optionalRules = []string{"+exists", "+unsubscribe", "+sunsubscribe", "+ping", "+info", "+pubsub|shardnumsub", "+asking"}
 
 // dialServer connects to a single server as the documented user.
 func dialServer(server *redistest.Server) dialFunc {
