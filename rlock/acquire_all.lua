@@ -29,8 +29,12 @@ for i = 1, n do
       if type(count) == 'table' then return count end
       if count then return redis.error_reply('ERR hash value is not an integer') end
       redis.call('HDEL', KEYS[i], ARGV[3 * i]) -- no-op write: fails on a replica
-      local isDelay = ttl[i] >= 0 and redis.call('HEXISTS', KEYS[i], 'holdfast-lock-delay:1000000000000000') == 1
-      return {i, {0, ttl[i], isDelay and 4 or nil}}
+      -- A holder is reported rather than a lock delay, for which the caller would stay in vain.
+      for j = i, n do
+        local left = j == i and ttl[i] or redis.call('PTTL', KEYS[j])
+        if left == -1 or left >= 0 and redis.pcall('HEXISTS', KEYS[j], 'holdfast-lock-delay:1000000000000000') ~= 1 then return {j, {0, left}} end
+      end
+      return {i, {0, ttl[i], 4}}
     end
   end
 end

@@ -129,6 +129,19 @@ func TestACallThatWaitedForAHolderIsRefusedOnTime(t *testing.T) {
 	})
 }
 
+func TestAMultiLockWithAHeldMemberDoesNotStayForAnother(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.MustLock(z.DirectClient().RLock("stock"))
+		interrupt(z, z.Ctx(), z.Lock, holdfast.WithLockDelay(longDelay))
+		for _, wait := range shortWaits {
+			start := time.Now()
+			_, err := z.Client.MultiLock(z.Lock, z.Client.RLock("stock")).TryLock(z.Context(), wait, 0)
+			z.WantError("TryLock", err, holdfast.ErrNotAcquired)
+			wantAbout(z, "TryLock", start, wait)
+		}
+	})
+}
+
 func TestAStayEndsWhenAHolderReplacesTheDelay(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		interrupt(z, z.Ctx(), z.Lock, holdfast.WithLockDelay(time.Hour))
