@@ -41,8 +41,8 @@ func WithDetachedWork() AcquireOption {
 // caller has stopped waiting, and the next holder must not read before that. Choose a delay that
 // is longer than the slowest write.
 //
-// Without this option, the caller's context cannot interrupt the function's first second, unless
-// it has a fixed lease of less than 2 seconds. The delay is then 3 seconds after an interruption
+// Without this option, the caller's context cannot interrupt the function's first second, or
+// half of a fixed lease if that is less. The delay is then 3 seconds after an interruption
 // that follows that second. After an earlier one, such as the function's own timeout, it is
 // 500 ms, or 100 ms if the call waited for longer than it worked.
 //

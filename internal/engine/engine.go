@@ -37,6 +37,7 @@ type Engine struct {
 	usedTypes  atomic.Pointer[[]*Traits]
 	bound      advisory.Bound
 	typeStates sync.Map // see StateOf
+	paces      paces
 
 	deniesOwners atomic.Bool // see Lock.SightOwner
 

@@ -47,6 +47,21 @@ func (h *Hold) SetWork(w *holding.Work) {
 	}
 }
 
+// Work implements [holding.WorkHold].
+func (h *Hold) Work() *holding.Work {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.work
+}
+
+// FixedEnd implements [holding.WorkHold].
+func (h *Hold) FixedEnd() time.Time {
+	if slices.ContainsFunc(h.LiveMembers(), func(m holding.MemberHold) bool { return !m.(holding.WorkHold).FixedEnd().IsZero() }) {
+		return h.TrustedUntil()
+	}
+	return time.Time{}
+}
+
 // AfterEnd implements [holding.WorkHold].
 func (h *Hold) AfterEnd(fn func(cause error)) (stop func(), ended error) {
 	h.checkExpiry()

@@ -310,7 +310,7 @@ func execEach[T pastRelease | recentHold](c *Client, items []T, op func(T) scrip
 		ops[i] = op(item)
 	}
 	done = true
-	for i, reply := range c.Backend.Exec(c.Backend.Running, c.Backend.Sender.BackgroundContext, nil, ops...).Replies {
+	for i, reply := range c.Backend.Exec(c.Backend.Holding, c.Backend.Sender.BackgroundContext, nil, ops...).Replies {
 		done = done && !backend.CanRetry(reply.Err)
 		handle(items[i], reply)
 	}

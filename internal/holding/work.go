@@ -19,6 +19,10 @@ type WorkHold interface {
 	WorkContext(w *Work, parent context.Context) context.Context
 	// SetWork lets Close find w through the hold.
 	SetWork(w *Work)
+	// Work returns the argument of SetWork, or nil.
+	Work() *Work
+	// FixedEnd returns when the hold expires because it is not renewed, or the zero time.
+	FixedEnd() time.Time
 	// DelayRelease keeps the hold's exclusive locks taken for delay from now, even after Unlock.
 	DelayRelease(delay time.Duration)
 	// AfterEnd calls fn when the hold ends, unless stop has been called. It does so just after
@@ -35,9 +39,8 @@ var _ WorkHold = (*Hold)(nil)
 
 // A Work is a running function of Do or Lead whose caller's context can end.
 type Work struct {
-	callerDone <-chan struct{}
+	backend.Work
 	goroutine  int64
-	running    backend.PendingCounter // 1 until End
 	protection protection
 	owner      ownerContext // backs the context of a single lock's hold, to save an allocation
 }
@@ -45,29 +48,37 @@ type Work struct {
 // BeginWork returns the Work of the current goroutine. Unless protectedUntil is zero, the
 // caller's context cannot interrupt it before that time. The caller must call End.
 func BeginWork(callerDone <-chan struct{}, protectedUntil time.Time) *Work {
-	w := &Work{callerDone: callerDone, goroutine: callsite.GoroutineID()}
-	w.protection.until = protectedUntil
-	w.running.Add()
+	w := &Work{goroutine: callsite.GoroutineID()}
+	w.CallerDone, w.protection.until = callerDone, protectedUntil
+	w.Pending.Add()
 	return w
 }
 
 // End records that the function has returned and its hold has been unlocked.
 func (w *Work) End() {
 	w.protection.stop()
-	w.running.Remove()
+	w.Pending.Remove()
 }
 
-// CanceledWork returns the work under the owner's holds whose caller's context is done, or nil.
-// It omits that of the current goroutine, which could not end while Close waits for it.
-func (o *Owner) CanceledWork() *backend.PendingCounter {
+// Reprieve returns the end of the protection if only that keeps w running, and otherwise false.
+// w may be nil.
+func (w *Work) Reprieve() (until time.Time, ok bool) {
+	if w == nil {
+		return until, false
+	}
+	return w.protection.until, isClosed(w.CallerDone) && time.Now().Before(w.protection.until)
+}
+
+// AppendWork is called by backend.Backend.Close.
+func (o *Owner) AppendWork(all []*backend.Work) []*backend.Work {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, h := range o.holds {
-		if w := h.work; w != nil && isClosed(w.callerDone) && w.goroutine != callsite.GoroutineID() {
-			return &w.running
+		if h.work != nil && h.work.goroutine != callsite.GoroutineID() {
+			all = append(all, &h.work.Work)
 		}
 	}
-	return nil
+	return all
 }
 
 // SetWork implements WorkHold.
@@ -75,6 +86,24 @@ func (h *Hold) SetWork(w *Work) {
 	h.owner.mu.Lock()
 	defer h.owner.mu.Unlock()
 	h.work = w
+}
+
+// Work implements WorkHold.
+func (h *Hold) Work() *Work {
+	h.owner.mu.Lock()
+	defer h.owner.mu.Unlock()
+	return h.work
+}
+
+// FixedEnd implements WorkHold.
+func (h *Hold) FixedEnd() time.Time {
+	o := h.owner
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.endCause != nil || o.wantsRenewal(o.trustedUntil) {
+		return time.Time{}
+	}
+	return o.trustedUntil
 }
 
 // WorkContext implements WorkHold.

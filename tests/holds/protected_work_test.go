@@ -86,9 +86,6 @@ func TestOnlyExclusiveWorkWithTheDefaultDelayIsProtected(t *testing.T) {
 		"a lock delay": func(z *fixture.Env, ctx context.Context) error {
 			return z.Lock.Do(ctx, work, holdfast.WithLockDelay(time.Second))
 		},
-		"a short fixed lease": func(z *fixture.Env, ctx context.Context) error {
-			return z.Lock.Do(ctx, work, holdfast.WithLease(time.Second))
-		},
 		"a read lock": func(z *fixture.Env, ctx context.Context) error {
 			return z.Client.ReadWriteLock("orders").ReadLock().Do(ctx, work)
 		},
@@ -103,6 +100,82 @@ func TestOnlyExclusiveWorkWithTheDefaultDelayIsProtected(t *testing.T) {
 			wantAbout(z, "Do", start, 100*time.Millisecond)
 		})
 	}
+}
+
+// A lost lock would get no delay.
+func TestProtectedWorkKeepsHalfOfAFixedLease(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		lease := holdfast.WithLease(time.Second)
+		nested := func(ctx context.Context) error { return z.Client.RLock("stock").Do(ctx, sleepFor(time.Minute)) }
+		for _, work := range []func(context.Context) error{sleepFor(time.Minute), nested} {
+			start := time.Now()
+			z.WantError("Do", z.Lock.Do(canceledAfter(z, 100*time.Millisecond), work, lease), errHungUp)
+			wantAbout(z, "Do", start, 490*time.Millisecond)
+			wantAcquiredAfter(z, z.StartAcquire(z.Other.Lock), time.Now(), lockDelay-time.Millisecond, expiry)
+		}
+	})
+}
+
+func TestNestedCallsShareTheSecondAfterTheirCallerHasLeft(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		start := time.Now()
+		z.WantError("Do", z.Client.RLock("stock").Do(canceledAfter(z, 50*time.Millisecond), func(ctx context.Context) error {
+			time.Sleep(900 * time.Millisecond)
+			return z.Lock.Do(ctx, sleepFor(time.Minute))
+		}), errHungUp)
+		wantAbout(z, "Do", start, protectedWork)
+		wantAcquiredAfter(z, z.StartAcquire(z.Other.Lock), time.Now(), longDelay-time.Millisecond, expiry)
+	})
+}
+
+// The function is interrupted once, and then takes 1.6 s. A holder leaves its next calls 1.5 s.
+func TestLongWorkThatWasInterruptedDoesNotStartTooLate(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		do := func(parent context.Context, took, timeout time.Duration, opts ...holdfast.AcquireOption) error {
+			ctx, cancel := context.WithTimeout(parent, timeout)
+			defer cancel()
+			return z.Lock.Do(ctx, sleepFor(took), opts...)
+		}
+		behindAHolder := func(parent context.Context, took time.Duration, opts ...holdfast.AcquireOption) error {
+			h := z.MustLock(z.Other)
+			time.AfterFunc(2500*time.Millisecond, func() { _ = h.Unlock(z.Context()) })
+			return do(parent, took, 4*time.Second, opts...)
+		}
+		z.WantError("the interrupted call", do(z.Context(), time.Minute, 2*time.Second), context.DeadlineExceeded)
+		z.WantError("a call in time", do(z.Context(), 1600*time.Millisecond, time.Minute), nil)
+
+		start := time.Now()
+		err := behindAHolder(z.Context(), 0)
+		wantAbout(z, "a late call", start, 4*time.Second)
+		z.WantError("a late call", err, holdfast.ErrNotAcquired)
+		z.WantError("a late call", err, context.DeadlineExceeded)
+
+		start, err = time.Now(), behindAHolder(z.Context(), 0, holdfast.WithWait(3*time.Second))
+		if wantAbout(z, "a call with a wait", start, 3*time.Second); !errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, context.DeadlineExceeded) {
+			z.Errorf("a call with a wait: got %v, want only ErrNotAcquired", err)
+		}
+		if err = behindAHolder(canceledAfter(z, 3*time.Second), 0); !errors.Is(err, context.Canceled) || errors.Is(err, holdfast.ErrNotAcquired) {
+			z.Errorf("a canceled call: got %v, want only the cancellation", err)
+		}
+
+		for range 5 {
+			z.WantError("short work", do(z.Context(), time.Millisecond, time.Minute), nil)
+		}
+		z.WantError("a late call after short work", behindAHolder(z.Context(), 0), nil)
+	})
+}
+
+// One caller hangs up after 2 s, so the next is expected to. It sits out from 1 s to 2.25 s.
+func TestACallThatOutlivesItsExpectedTimeoutWaitsAgain(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		do := func(hangUp, took time.Duration) error { return z.Lock.Do(canceledAfter(z, hangUp), sleepFor(took)) }
+		z.WantError("the interrupted call", do(2*time.Second, time.Minute), errHungUp)
+		h := z.MustLock(z.Other)
+		time.AfterFunc(1500*time.Millisecond, func() { _ = h.Unlock(z.Context()) })
+		start := time.Now()
+		z.WantError("a patient call", do(time.Minute, 0), nil)
+		wantAbout(z, "a patient call", start, 2250*time.Millisecond)
+	})
 }
 
 // lose makes h find that the lock l is gone.
@@ -180,6 +253,9 @@ func TestCloseWaitsForCanceledWork(t *testing.T) {
 	}{
 		"a leader":      {lead(50 * ms), 50 * ms, longDelay},
 		"a slow leader": {lead(2000 * ms), 2000 * ms, longDelay},
+		"a decorated leader": {took: 50 * ms, delay: longDelay, run: func(ctx context.Context, l holdfast.Lock) error {
+			return lead(50*ms)(ctx, decoratedLock{l})
+		}},
 		"protected work": {took: 500 * ms, run: func(ctx context.Context, l holdfast.Lock) error {
 			return l.Do(ctx, sleepFor(610*ms))
 		}},
@@ -205,6 +281,34 @@ func TestCloseWaitsForCanceledWork(t *testing.T) {
 	}
 }
 
+// The holds stay open while Close waits for the leader, so they must still be verified.
+func TestCloseNoticesAFlushWhileItWaitsForWork(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		h, ctx, returned := z.MustLock(z.Lock), canceledAfter(z, 2*time.Second), make(chan error, 1)
+		go func() {
+			returned <- holdfast.Lead(ctx, z.Client.RLock("leader"), func(context.Context, holdfast.Hold) error {
+				time.Sleep(4 * time.Second)
+				return nil
+			})
+		}()
+		<-ctx.Done()
+		z.Exec("FLUSHALL")
+		z.WantError("Close", z.Client.Close(), nil)
+		z.WantError("the hold", h.Err(), holdfast.ErrLost)
+		z.WantError("Lead", <-returned, nil)
+	})
+}
+
+// A decoratedLock returns holds of the application's own type.
+type decoratedLock struct{ innerLock }
+
+type innerLock = holdfast.Lock
+
+func (l decoratedLock) Lock(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+	h, err := l.innerLock.Lock(ctx, opts...)
+	return struct{ holdfast.Hold }{h}, err
+}
+
 func TestCloseLimitsItsWaitForWork(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
@@ -212,7 +316,7 @@ func TestCloseLimitsItsWaitForWork(t *testing.T) {
 		closesItself bool
 	}{
 		"it ignores its context": {hangUp: time.Second, took: 3 * time.Second},
-		"it is not canceled":     {hangUp: time.Minute},
+		"it is not canceled":     {hangUp: time.Minute, took: 50 * time.Millisecond},
 		"it calls Close":         {hangUp: time.Second, closesItself: true},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {

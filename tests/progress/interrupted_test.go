@@ -101,7 +101,8 @@ func TestTheLockDelayAndDetachedWorkPreventLostUpdates(t *testing.T) {
 	for name, load := range map[string]depositLoad{
 		"double load, deadlines":   {perSecond: 100, total: 15 * s, timeout: s, write: 20 * ms, writes: 1},
 		"double load, disconnects": {perSecond: 100, total: 15 * s, timeout: s, write: 20 * ms, writes: 1, disconnects: true},
-		"double load, 1.5 s":       {perSecond: 1.3, total: 200 * s, timeout: 4 * s, write: 1500 * ms, writes: 1},
+		"double load, 1.2 s":       {perSecond: 1.7, total: 200 * s, timeout: 2 * s, write: 1200 * ms, writes: 1},
+		"1.2 s, disconnects":       {perSecond: 1.7, total: 200 * s, timeout: 2 * s, write: 1200 * ms, writes: 1, disconnects: true},
 		"ordinary load":            {perSecond: 38, total: 30 * s, timeout: s, write: 20 * ms, writes: 1, hangUps: 0.1, hangUpWithin: 100 * ms},
 		"long jobs":                {perSecond: 0.3, total: 300 * s, timeout: 60 * s, write: 20 * ms, writes: 150, hangUps: 0.5, hangUpWithin: 6 * s},
 		"slow writes":              {perSecond: 2, total: 100 * s, timeout: 60 * s, write: 400 * ms, writes: 1, hangUps: 0.2, hangUpWithin: s},
@@ -114,17 +115,14 @@ func TestTheLockDelayAndDetachedWorkPreventLostUpdates(t *testing.T) {
 			most, unprotected := load.play(z, "undelayed", holdfast.WithLockDelay(0))
 			served, lost := load.play(z, "delayed")
 			servedDetached, lostDetached := load.play(z, "detached", holdfast.WithDetachedWork())
-			t.Logf("served/lost: no delay %d/%d, default %d/%d, detached %d/%d", most, unprotected, served, lost, servedDetached, lostDetached)
+			t.Logf("%s: served/lost: no delay %d/%d, default %d/%d, detached %d/%d", name, most, unprotected, served, lost, servedDetached, lostDetached)
 			if unprotected == 0 || lost > 0 || lostDetached > 0 {
 				t.Errorf("got %d lost updates, %d when detached and %d without a delay, want none, none and some",
 					lost, lostDetached, unprotected)
 			}
-			percent := 90
-			if load.write > time.Second {
-				percent = 65 // each interruption leaves the lock idle
-			}
-			if served*100 < most*percent || servedDetached*100 < most*percent {
-				t.Errorf("got %d served requests, and %d when detached, want %d%% of %d", served, servedDetached, percent, most)
+			// Detached work of over a second usually ends after its request has.
+			if served*10 < most*9 || servedDetached*10 < most*9 && load.write < time.Second {
+				t.Errorf("got %d served requests, and %d when detached, want 90%% of %d", served, servedDetached, most)
 			}
 		})
 	}
