@@ -19,18 +19,21 @@ import (
 // interrupted, and the lock is useless for that second and for LongDelay. The next waiter is
 // then just as old, and hardly any call is served.
 //
-// A client therefore remembers a function whose long work was interrupted under a lock. Its next
-// calls there leave the queue when they have less time left than that work has recently taken,
-// and sit out the rest. Without a deadline, a call is expected to last as long as the oldest one
-// that was canceled. If it outlives that, it waits again. So no call fails sooner than it would
-// have, and each can wait for a quarter of its time. The client forgets the function when that
-// takes less than a second, or when no call has run out of time for paceMemory.
+// A client therefore remembers a function whose last runs under a lock have all been that long.
+// Once it has also seen such work interrupted under contention, the function's calls leave the
+// queue when they have less time left than the work has recently taken, and sit out the rest.
+// Without a deadline, a call is expected to last as long as the oldest one that was canceled. If
+// it outlives that, it waits again. Each call can wait for a quarter of its time.
+//
+// If the next run would have been shorter, a call fails that could have succeeded. So one short
+// run ends the rule, whatever its result, and only the function's own runs keep it in force.
 //
 // Exclusion does not depend on this rule, because it only ends a wait.
 
 const (
-	paceMemory = time.Minute
-	maxPaces   = 1024 // for one client
+	minLongRuns = 2               // a single one may have hung
+	paceMemory  = 2 * time.Minute // after the last long run
+	maxPaces    = 1024            // for one client
 )
 
 // A paceKey identifies a kind of work: a function's code, under one lock.
@@ -41,14 +44,16 @@ type paceKey struct {
 
 // A pace is what a client knows of one kind of work. The zero value stands for nothing.
 type pace struct {
+	longRuns   int // in a row
+	lastRun    time.Time
 	needs      time.Duration // at least protectedWork
+	overloaded bool          // long work was interrupted while a call had to wait
 	canceledAt time.Duration // the highest age at which a call was canceled; 0 if unknown
-	timedOut   time.Time     // when a call last ran out of time
 }
 
-func (p pace) isOld() bool { return time.Since(p.timedOut) > paceMemory }
+func (p pace) isOld() bool { return time.Since(p.lastRun) > paceMemory }
 
-// paces has the long work of one client that was recently interrupted.
+// paces has the recent long work of one client's contended locks.
 type paces struct {
 	used  atomic.Bool // byKey is not empty; other clients take no mutex
 	mu    sync.Mutex
@@ -69,10 +74,10 @@ func (w *Work) updatePace(create bool, change func(*pace)) pace {
 	if p.isOld() {
 		p = pace{}
 	}
-	if p.needs > 0 || create {
+	if p.longRuns > 0 || create {
 		change(&p)
 	}
-	if delete(all.byKey, key); p.needs >= protectedWork {
+	if delete(all.byKey, key); p.longRuns > 0 {
 		if len(all.byKey) >= maxPaces {
 			maps.DeleteFunc(all.byKey, func(_ paceKey, p pace) bool { return p.isOld() })
 		}
@@ -85,35 +90,55 @@ func (w *Work) updatePace(create bool, change func(*pace)) pace {
 	return p
 }
 
-// recordTimeout records that the call has run out of time. isLong means that it has seen the
-// interruption of work of over a second, whose length is unknown, because it may have hung.
-func (w *Work) recordTimeout(isLong, canceled bool) {
-	w.updatePace(isLong, func(p *pace) {
-		if p.needs, p.timedOut = max(p.needs, protectedWork), time.Now(); canceled {
+// recordRun records work that began at the given time and has just ended.
+func (w *Work) recordRun(began time.Time, interrupted, canceled bool) {
+	worked := time.Since(began)
+	isLong, hasWaited := worked >= protectedWork, began.Sub(w.Called) > backend.FirstAttemptLimit
+	w.updatePace(isLong && hasWaited, func(p *pace) {
+		if !isLong {
+			*p = pace{}
+			return
+		}
+		p.longRuns, p.lastRun, p.needs = p.longRuns+1, time.Now(), max(p.needs, protectedWork)
+		if !interrupted { // or its length is unknown; the margin allows for the acquire
+			p.needs = max(worked+worked/16, p.needs-p.needs/8)
+		}
+		p.overloaded = p.overloaded || interrupted && hasWaited
+		if canceled && worked > protectedWork+maxTimerSlack { // or the protection hides its time
 			p.canceledAt = max(p.canceledAt, time.Since(w.Called))
 		}
 	})
 }
 
-// recordSuccess records how long the work has taken. The margin allows for the acquire.
-func (w *Work) recordSuccess(worked time.Duration) {
-	w.updatePace(false, func(p *pace) { p.needs = max(worked+worked/16, p.needs-p.needs/8) })
+// recordFailure records the error of an acquire.
+func (w *Work) recordFailure(err error) {
+	w.updatePace(false, func(p *pace) {
+		if left, _ := backend.DelayLeft(err); left > shortDelay {
+			p.overloaded = true
+		}
+		if errors.Is(err, context.Canceled) {
+			p.canceledAt = max(p.canceledAt, time.Since(w.Called))
+		}
+	})
 }
 
 // Pace returns the context with which the work first tries to acquire the named lock, whose
 // first client is e. That is ctx, or one that ends sooner. The caller must then call EndWait.
-func (w *Work) Pace(ctx context.Context, e *Engine, name string) (paced context.Context, cancel func()) {
+// isFair reports whether the call would lose its place in a fair queue by waiting again.
+func (w *Work) Pace(ctx context.Context, e *Engine, name string, isFair func() bool) (paced context.Context, cancel func()) {
 	if ctx == nil || e == nil || !w.Options.Protected || ctx.Done() == nil {
 		return ctx, nil
 	}
 	w.paces, w.lockName = &e.paces, name
 	p := w.updatePace(false, func(*pace) {})
-	if p.needs == 0 {
+	if p.longRuns < minLongRuns || !p.overloaded {
 		return ctx, nil
 	}
 	allowed, rejoins := p.canceledAt, p.canceledAt+p.canceledAt/8
 	if deadline, limited := ctx.Deadline(); limited {
 		allowed, rejoins = time.Until(deadline), never
+	} else if isFair() {
+		return ctx, nil
 	}
 	wait := max(allowed-p.needs, allowed/4)
 	if p.needs >= allowed || w.Options.Bounded && w.Options.Wait <= wait {
@@ -132,22 +157,30 @@ func (w *Work) EndWait(ctx context.Context, cancel func(), err error) (again boo
 	if err == nil || w.paces == nil {
 		return false, err
 	}
-	left, isDelay := backend.DelayLeft(err)
 	var failure *locking.LockError
-	if cancel != nil && errors.Is(err, context.DeadlineExceeded) && errors.As(err, &failure) {
+	if cancel != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) && errors.As(err, &failure) {
 		if again, failure.Err = w.sitOut(ctx, failure.Err); again {
+			if w.Options.Bounded {
+				w.Options.Wait = max(w.Options.Wait-time.Since(w.Called), 0).Truncate(time.Millisecond)
+			}
 			return true, nil
 		}
 	}
-	if canceled := errors.Is(err, context.Canceled); canceled || isDelay || errors.Is(err, locking.ErrNotAcquired) {
-		w.recordTimeout(left > shortDelay, canceled)
-	}
+	w.recordFailure(err)
 	return false, err
 }
 
-// sitOut sleeps until the call would have failed anyway, and returns its error, given that of the
-// shortened wait. If the call turns out to be more patient than expected, it must wait again.
+// sitOut sleeps until the call's context or wait ends, and returns its error, given that of the
+// shortened wait. The call must wait again after an outage, or if it is more patient than expected.
 func (w *Work) sitOut(ctx context.Context, err error) (again bool, _ error) {
+	left, isDelay := backend.DelayLeft(err)
+	if !isDelay && !errors.Is(err, locking.ErrNotAcquired) {
+		return true, err
+	}
+	// These omit the error of the shortened context.
+	if err = backend.BusyError(time.Time{}, "the lock was busy until too little time was left for the work"); isDelay {
+		err = backend.DelayError(time.Now().Add(left))
+	}
 	until := w.rejoins
 	if w.Options.Bounded {
 		until = min(until, w.Options.Wait)
@@ -155,16 +188,9 @@ func (w *Work) sitOut(ctx context.Context, err error) (again bool, _ error) {
 	switch w.backend.Sleep(ctx, max(until-time.Since(w.Called), 0), w.backend.Closed); {
 	case w.backend.Running.Err() != nil:
 		return false, locking.ErrClosed
-	case errors.Is(ctx.Err(), context.Canceled):
-		return false, backend.ContextError(ctx)
-	case ctx.Err() != nil:
-		return false, err
-	case until < w.rejoins: // the wait has ended
-		return false, backend.MaskSentinel(context.DeadlineExceeded, err)
+	case ctx.Err() != nil, until < w.rejoins: // or the wait has ended
+		return false, backend.WithContextError(ctx, err)
 	}
 	w.updatePace(false, func(p *pace) { p.canceledAt = 0 })
-	if w.Options.Bounded {
-		w.Options.Wait = max(w.Options.Wait-time.Since(w.Called), 0).Truncate(time.Millisecond)
-	}
 	return true, err
 }

@@ -128,56 +128,6 @@ func TestNestedCallsShareTheSecondAfterTheirCallerHasLeft(t *testing.T) {
 	})
 }
 
-// The function is interrupted once, and then takes 1.6 s. A holder leaves its next calls 1.5 s.
-func TestLongWorkThatWasInterruptedDoesNotStartTooLate(t *testing.T) {
-	forEachExclusiveLock(t, func(z *fixture.Env) {
-		do := func(parent context.Context, took, timeout time.Duration, opts ...holdfast.AcquireOption) error {
-			ctx, cancel := context.WithTimeout(parent, timeout)
-			defer cancel()
-			return z.Lock.Do(ctx, sleepFor(took), opts...)
-		}
-		behindAHolder := func(parent context.Context, took time.Duration, opts ...holdfast.AcquireOption) error {
-			h := z.MustLock(z.Other)
-			time.AfterFunc(2500*time.Millisecond, func() { _ = h.Unlock(z.Context()) })
-			return do(parent, took, 4*time.Second, opts...)
-		}
-		z.WantError("the interrupted call", do(z.Context(), time.Minute, 2*time.Second), context.DeadlineExceeded)
-		z.WantError("a call in time", do(z.Context(), 1600*time.Millisecond, time.Minute), nil)
-
-		start := time.Now()
-		err := behindAHolder(z.Context(), 0)
-		wantAbout(z, "a late call", start, 4*time.Second)
-		z.WantError("a late call", err, holdfast.ErrNotAcquired)
-		z.WantError("a late call", err, context.DeadlineExceeded)
-
-		start, err = time.Now(), behindAHolder(z.Context(), 0, holdfast.WithWait(3*time.Second))
-		if wantAbout(z, "a call with a wait", start, 3*time.Second); !errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, context.DeadlineExceeded) {
-			z.Errorf("a call with a wait: got %v, want only ErrNotAcquired", err)
-		}
-		if err = behindAHolder(canceledAfter(z, 3*time.Second), 0); !errors.Is(err, context.Canceled) || errors.Is(err, holdfast.ErrNotAcquired) {
-			z.Errorf("a canceled call: got %v, want only the cancellation", err)
-		}
-
-		for range 5 {
-			z.WantError("short work", do(z.Context(), time.Millisecond, time.Minute), nil)
-		}
-		z.WantError("a late call after short work", behindAHolder(z.Context(), 0), nil)
-	})
-}
-
-// One caller hangs up after 2 s, so the next is expected to. It sits out from 1 s to 2.25 s.
-func TestACallThatOutlivesItsExpectedTimeoutWaitsAgain(t *testing.T) {
-	forEachExclusiveLock(t, func(z *fixture.Env) {
-		do := func(hangUp, took time.Duration) error { return z.Lock.Do(canceledAfter(z, hangUp), sleepFor(took)) }
-		z.WantError("the interrupted call", do(2*time.Second, time.Minute), errHungUp)
-		h := z.MustLock(z.Other)
-		time.AfterFunc(1500*time.Millisecond, func() { _ = h.Unlock(z.Context()) })
-		start := time.Now()
-		z.WantError("a patient call", do(time.Minute, 0), nil)
-		wantAbout(z, "a patient call", start, 2250*time.Millisecond)
-	})
-}
-
 // lose makes h find that the lock l is gone.
 func lose(z *fixture.Env, l holdfast.Lock, h holdfast.Hold) {
 	z.Helper()
