@@ -108,14 +108,15 @@ func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.List
 		}
 	}
 	drained := make(chan struct{})
-	lead := func(_ context.Context, hold holdfast.Hold) error {
+	lead := func(ctx context.Context, hold holdfast.Hold) error {
 		s.hold.Store(&hold)
 		log.Print("elected leader")
 		select {
 		case <-hold.Done(): // lost
+			return nil
 		case <-drained: // keep the lock until the requests in progress have finished
+			return hold.Unlock(ctx) // no write is left, so the next leader needs no lock delay
 		}
-		return nil
 	}
 	var tasks sync.WaitGroup
 	tasks.Go(func() { stop(holdfast.Lead(running, lock, lead)) })
@@ -130,7 +131,7 @@ func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.List
 	}
 	// Wait for every handler, or its write could take effect under the next leader.
 	connections.Wait()
-	close(drained) // Lead releases the lock, so the next leader does not wait for the lease
+	close(drained) // releases the lock, so the next leader does not wait for the lease
 	tasks.Wait()
 	if ctx.Err() != nil {
 		return nil
