@@ -89,7 +89,7 @@ func TestACancellationDuringTheCommitDoesNotReleaseTheLock(t *testing.T) {
 		server, result := &fakeServer{commitTime: 2 * time.Second}, make(chan error, 1)
 		request, disconnect := context.WithCancel(t.Context())
 		go func() { result <- server.transact(request, lock, func() {}) }()
-		time.Sleep(time.Second)
+		time.Sleep(1500 * time.Millisecond) // beyond the protected first second
 		disconnect()
 		err := lock.Do(t.Context(), func(context.Context) error {
 			if !server.committed.Load() {
@@ -97,8 +97,8 @@ func TestACancellationDuringTheCommitDoesNotReleaseTheLock(t *testing.T) {
 			}
 			return nil
 		})
-		if err := errors.Join(err, <-result); err != nil {
-			t.Errorf("got %v, want nil", err)
+		if interrupted := <-result; err != nil || !errors.Is(interrupted, context.Canceled) {
+			t.Errorf("got %v and then %v, want context.Canceled and nil", interrupted, err)
 		}
 	})
 }
