@@ -64,7 +64,7 @@ func (b *Backend) await(
 	var took time.Duration
 	for range b.Sender.Connections(key) + 1 {
 		// A try that is cut short would turn the refusal into an unknown outcome.
-		if ctx.Err() != nil || isClosed(stop) || time.Until(end) <= 2*took || !urgent && b.replicas.contains(server) {
+		if ctx.Err() != nil || IsClosed(stop) || time.Until(end) <= 2*took || !urgent && b.replicas.contains(server) {
 			return result
 		}
 		start, call := time.Now(), b.Sender.StartContext(hookCtx, conn, ops...)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -61,7 +62,7 @@ func (p *protection) start(outer Carrier) (context.Context, context.CancelCauseF
 		stop, ended := h.AfterEnd(func(cause error) { p.enclosingHoldEnded(cancel, cause) })
 		if ended == nil {
 			p.stops = append(p.stops, stop)
-		} else if isClosed(p.Context.Done()) {
+		} else if backend.IsClosed(p.Context.Done()) {
 			cancel(ended)
 		}
 	}
@@ -77,7 +78,7 @@ func (p *protection) start(outer Carrier) (context.Context, context.CancelCauseF
 // reached the caller's context. Otherwise context.WithoutCancel is in between, or a context of
 // the application's own type, which takes a moment.
 func (p *protection) enclosingHoldEnded(cancel context.CancelCauseFunc, cause error) {
-	if isClosed(p.Context.Done()) {
+	if backend.IsClosed(p.Context.Done()) {
 		cancel(cause)
 	} else {
 		p.Fire()
@@ -114,14 +115,5 @@ func (p *protection) stop() {
 	defer p.mu.Unlock()
 	if p.stopped = true; p.stopFollow != nil {
 		p.stopFollow()
-	}
-}
-
-func isClosed(signal <-chan struct{}) bool {
-	select {
-	case <-signal:
-		return true
-	default:
-		return false
 	}
 }

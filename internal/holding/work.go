@@ -66,7 +66,7 @@ func (w *Work) Reprieve() (until time.Time, ok bool) {
 	if w == nil {
 		return until, false
 	}
-	return w.protection.until, isClosed(w.CallerDone) && time.Now().Before(w.protection.until)
+	return w.protection.until, backend.IsClosed(w.CallerDone) && time.Now().Before(w.protection.until)
 }
 
 // AppendWork is called by backend.Backend.Close.

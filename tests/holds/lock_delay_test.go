@@ -59,7 +59,8 @@ func forEachExclusiveLock(t *testing.T, test func(z *fixture.Env)) {
 	}
 }
 
-// interrupt runs work of 50 ms under l that then fails with its caller's context, and returns when it did.
+// interrupt runs work of 50 ms under l that then fails with its caller's context,
+// and returns when it did.
 func interrupt(z *fixture.Env, ctx context.Context, l holdfast.Lock, opts ...holdfast.AcquireOption) (at time.Time) {
 	z.Helper()
 	ctx, cancel := context.WithCancel(ctx)
