@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/locking"
 )
 
@@ -20,20 +21,25 @@ import (
 // then just as old, and hardly any call is served.
 //
 // A client therefore remembers a function whose last runs under a lock have all been that long.
-// Once it has also seen such work interrupted under contention, the function's calls leave the
-// queue when they have less time left than the work has recently taken, and sit out the rest.
-// Without a deadline, a call is expected to last as long as the oldest one that was canceled. If
-// it outlives that, it waits again. Each call can wait for a quarter of its time.
+// After such work was interrupted under contention, the function's calls leave the queue when
+// they have less time left than the work has recently needed, and sit out. Without a deadline, a
+// call is expected to last as long as the oldest one that was canceled. Each call can wait for a
+// quarter of its time.
 //
-// If the next run would have been shorter, a call fails that could have succeeded. So one short
-// run ends the rule, whatever its result, and only the function's own runs keep it in force.
+// The next run may be shorter, so a call only gives way to others. It waits again if the lock
+// stays free, if it outlives its expected cancellation, or if a shorter run changes the estimate.
+// One call for each function watches for that, and the others follow it in turn.
 //
-// Exclusion does not depend on this rule, because it only ends a wait.
+// Exclusion does not depend on this rule, because it only interrupts a wait.
 
 const (
 	minLongRuns = 2               // a single one may have hung
-	paceMemory  = 2 * time.Minute // after the last long run
+	paceMemory  = 2 * time.Minute // of a long run, and of an overload
 	maxPaces    = 1024            // for one client
+	// A lock is idle after idleChecks queries in a row have found it free. Under overload, a
+	// call with enough time usually arrives before that.
+	idleChecks   = 4
+	idleInterval = 150 * time.Millisecond
 )
 
 // A paceKey identifies a kind of work: a function's code, under one lock.
@@ -46,12 +52,23 @@ type paceKey struct {
 type pace struct {
 	longRuns   int // in a row
 	lastRun    time.Time
-	needs      time.Duration // at least protectedWork
-	overloaded bool          // long work was interrupted while a call had to wait
-	canceledAt time.Duration // the highest age at which a call was canceled; 0 if unknown
+	completed  [2]time.Duration // the lengths of the last successful runs
+	overloaded time.Time        // when long work was last interrupted while a call had to wait
+	canceledAt time.Duration    // the highest age at which a call was canceled; 0 if unknown
+	watcher    chan struct{}    // full while a call that sits out watches the lock
 }
 
 func (p pace) isOld() bool { return time.Since(p.lastRun) > paceMemory }
+
+// needs returns the time that a call must have left in order to wait, which is 0 unless the rule
+// applies. The margin allows for the acquire.
+func (p pace) needs() time.Duration {
+	if p.longRuns < minLongRuns || time.Since(p.overloaded) > paceMemory {
+		return 0
+	}
+	longer := max(p.completed[0], p.completed[1])
+	return max(longer+longer/16, protectedWork)
+}
 
 // paces has the recent long work of one client's contended locks.
 type paces struct {
@@ -67,12 +84,15 @@ func (w *Work) updatePace(create bool, change func(*pace)) pace {
 	if all == nil || !create && !all.used.Load() {
 		return pace{}
 	}
-	key := paceKey{w.lockName, reflect.ValueOf(w.Func).Pointer()}
+	key := paceKey{w.lock.Name(), reflect.ValueOf(w.Func).Pointer()}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	p := all.byKey[key]
 	if p.isOld() {
 		p = pace{}
+	}
+	if create && p.watcher == nil {
+		p.watcher = make(chan struct{}, 1)
 	}
 	if p.longRuns > 0 || create {
 		change(&p)
@@ -90,8 +110,10 @@ func (w *Work) updatePace(create bool, change func(*pace)) pace {
 	return p
 }
 
+func (w *Work) currentPace() pace { return w.updatePace(false, func(*pace) {}) }
+
 // recordRun records work that began at the given time and has just ended.
-func (w *Work) recordRun(began time.Time, interrupted, canceled bool) {
+func (w *Work) recordRun(began time.Time, failed, interrupted, canceled bool) {
 	worked := time.Since(began)
 	isLong, hasWaited := worked >= protectedWork, began.Sub(w.Called) > backend.FirstAttemptLimit
 	w.updatePace(isLong && hasWaited, func(p *pace) {
@@ -99,11 +121,13 @@ func (w *Work) recordRun(began time.Time, interrupted, canceled bool) {
 			*p = pace{}
 			return
 		}
-		p.longRuns, p.lastRun, p.needs = p.longRuns+1, time.Now(), max(p.needs, protectedWork)
-		if !interrupted { // or its length is unknown; the margin allows for the acquire
-			p.needs = max(worked+worked/16, p.needs-p.needs/8)
+		p.longRuns, p.lastRun = p.longRuns+1, time.Now()
+		switch {
+		case interrupted && hasWaited:
+			p.overloaded = p.lastRun
+		case !interrupted && !failed:
+			p.completed = [2]time.Duration{worked, p.completed[0]}
 		}
-		p.overloaded = p.overloaded || interrupted && hasWaited
 		if canceled && worked > protectedWork+maxTimerSlack { // or the protection hides its time
 			p.canceledAt = max(p.canceledAt, time.Since(w.Called))
 		}
@@ -114,7 +138,7 @@ func (w *Work) recordRun(began time.Time, interrupted, canceled bool) {
 func (w *Work) recordFailure(err error) {
 	w.updatePace(false, func(p *pace) {
 		if left, _ := backend.DelayLeft(err); left > shortDelay {
-			p.overloaded = true
+			p.overloaded = time.Now()
 		}
 		if errors.Is(err, context.Canceled) {
 			p.canceledAt = max(p.canceledAt, time.Since(w.Called))
@@ -122,29 +146,30 @@ func (w *Work) recordFailure(err error) {
 	})
 }
 
-// Pace returns the context with which the work first tries to acquire the named lock, whose
-// first client is e. That is ctx, or one that ends sooner. The caller must then call EndWait.
-// isFair reports whether the call would lose its place in a fair queue by waiting again.
-func (w *Work) Pace(ctx context.Context, e *Engine, name string, isFair func() bool) (paced context.Context, cancel func()) {
-	if ctx == nil || e == nil || !w.Options.Protected || ctx.Done() == nil {
+// Pace returns the context with which the work first tries to acquire l, whose first client is
+// e. That is ctx, or one that ends sooner. The caller must then call EndWait. isFair reports
+// whether the call would lose its place in a fair queue by waiting again.
+func (w *Work) Pace(ctx context.Context, e *Engine, l locking.Lock, isFair func() bool) (paced context.Context, cancel func()) {
+	if ctx == nil || e == nil || !w.Options.Protected {
 		return ctx, nil
 	}
-	w.paces, w.lockName = &e.paces, name
-	p := w.updatePace(false, func(*pace) {})
-	if p.longRuns < minLongRuns || !p.overloaded {
+	w.paces, w.lock = &e.paces, l
+	p := w.currentPace()
+	// A nested call may be a reentry, for which the lock is never free.
+	if p.needs() == 0 || ctx.Done() == nil || holding.CarrierOf(ctx) != nil {
 		return ctx, nil
 	}
 	allowed, rejoins := p.canceledAt, p.canceledAt+p.canceledAt/8
 	if deadline, limited := ctx.Deadline(); limited {
 		allowed, rejoins = time.Until(deadline), never
-	} else if isFair() {
+	} else if isFair() || w.Options.Bounded && w.Options.Wait <= rejoins { // it could not prove more patient
 		return ctx, nil
 	}
-	wait := max(allowed-p.needs, allowed/4)
-	if p.needs >= allowed || w.Options.Bounded && w.Options.Wait <= wait {
+	wait := max(allowed-p.needs(), allowed/4)
+	if p.needs() >= allowed || w.Options.Bounded && w.Options.Wait <= wait {
 		return ctx, nil
 	}
-	w.backend, w.rejoins = e.Backend, rejoins
+	w.backend, w.allowed, w.rejoins = e.Backend, allowed, rejoins
 	return context.WithTimeout(ctx, wait)
 }
 
@@ -160,8 +185,8 @@ func (w *Work) EndWait(ctx context.Context, cancel func(), err error) (again boo
 	var failure *locking.LockError
 	if cancel != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) && errors.As(err, &failure) {
 		if again, failure.Err = w.sitOut(ctx, failure.Err); again {
-			if w.Options.Bounded {
-				w.Options.Wait = max(w.Options.Wait-time.Since(w.Called), 0).Truncate(time.Millisecond)
+			if w.Options.Bounded { // a wait of 0 would not limit its attempt
+				w.Options.Wait = max(w.Options.Wait-time.Since(w.Called), time.Millisecond).Truncate(time.Millisecond)
 			}
 			return true, nil
 		}
@@ -171,7 +196,7 @@ func (w *Work) EndWait(ctx context.Context, cancel func(), err error) (again boo
 }
 
 // sitOut sleeps until the call's context or wait ends, and returns its error, given that of the
-// shortened wait. The call must wait again after an outage, or if it is more patient than expected.
+// shortened wait. It returns sooner if the call must wait again, as it must in an outage.
 func (w *Work) sitOut(ctx context.Context, err error) (again bool, _ error) {
 	left, isDelay := backend.DelayLeft(err)
 	if !isDelay && !errors.Is(err, locking.ErrNotAcquired) {
@@ -185,12 +210,49 @@ func (w *Work) sitOut(ctx context.Context, err error) (again bool, _ error) {
 	if w.Options.Bounded {
 		until = min(until, w.Options.Wait)
 	}
-	switch w.backend.Sleep(ctx, max(until-time.Since(w.Called), 0), w.backend.Closed); {
+	sitting, cancel := context.WithTimeout(ctx, until-time.Since(w.Called))
+	defer cancel()
+	switch rejoins := w.watchLock(sitting); {
 	case w.backend.Running.Err() != nil:
 		return false, locking.ErrClosed
+	case rejoins:
+		return true, err
 	case ctx.Err() != nil, until < w.rejoins: // or the wait has ended
 		return false, backend.WithContextError(ctx, err)
 	}
 	w.updatePace(false, func(p *pace) { p.canceledAt = 0 })
 	return true, err
+}
+
+// watchLock blocks until a call that sits out has no more reason to, and returns true. It returns
+// false if ctx ends or the client is closed first.
+func (w *Work) watchLock(ctx context.Context) (rejoins bool) {
+	watcher := w.currentPace().watcher
+	if watcher == nil {
+		return true
+	}
+	select {
+	case watcher <- struct{}{}:
+		defer func() { <-watcher }()
+	case <-ctx.Done():
+		return false
+	case <-w.backend.Closed:
+		return false
+	}
+	for free := 0; free < idleChecks; {
+		if needs := w.currentPace().needs(); needs == 0 || needs < w.allowed-time.Since(w.Called) {
+			return true
+		}
+		if !w.backend.Sleep(ctx, idleInterval, w.backend.Closed) {
+			return false
+		}
+		locked, err := w.lock.IsLocked(ctx)
+		if err != nil {
+			return ctx.Err() == nil
+		}
+		if free++; locked {
+			free = 0
+		}
+	}
+	return true
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -39,41 +40,93 @@ func overload(z *fixture.Env, request func() context.Context) {
 
 const late = 2500 * time.Millisecond // leaves a request 1.5 s
 
+// doLate makes a request whose turn would come late, and returns how long it waited for its work.
+func doLate(z *fixture.Env, opts ...holdfast.AcquireOption) time.Duration {
+	start := time.Now()
+	z.WantError("a late call", doBehind(z, late, timesOut(z), 0, opts...), nil)
+	return time.Since(start)
+}
+
+// wantNoSittingOut checks that a late request takes its turn.
+func wantNoSittingOut(z *fixture.Env) {
+	z.Helper()
+	if waited := doLate(z); waited > late+300*time.Millisecond {
+		z.Errorf("got a wait of %v, want about %v", waited, late)
+	}
+}
+
 func TestLongWorkThatWasInterruptedDoesNotStartTooLate(t *testing.T) {
 	forEachExclusiveLock(t, func(z *fixture.Env) {
 		overload(z, timesOut(z))
-		start := time.Now()
+		start, timely := time.Now(), make(chan error)
+		time.AfterFunc(late-100*time.Millisecond, func() { timely <- z.Lock.Do(timesOut(z)(), sleepFor(1600*time.Millisecond)) })
 		err := doBehind(z, late, timesOut(z), 0)
 		wantAbout(z, "a late call", start, 4*time.Second)
 		for _, want := range []error{holdfast.ErrNotAcquired, context.DeadlineExceeded, errHungUp} {
 			z.WantError("a late call", err, want)
 		}
+		z.WantError("the call that it gave way to", <-timely, nil)
 
-		start, err = time.Now(), doBehind(z, late, timesOut(z), 0, holdfast.WithWait(3*time.Second))
-		wantAbout(z, "a call with a wait", start, 3*time.Second)
+		start, err = time.Now(), doBehind(z, late, timesOut(z), 0, holdfast.WithWait(2700*time.Millisecond))
+		wantAbout(z, "a call with a wait", start, 2700*time.Millisecond)
 		if !errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, context.DeadlineExceeded) {
 			z.Errorf("a call with a wait: got %v, want only ErrNotAcquired", err)
 		}
 
-		z.WantError("short work", doBehind(z, 0, timesOut(z), time.Millisecond), nil)
-		z.WantError("a late call after short work", doBehind(z, late, timesOut(z), 0), nil)
+		z.WantError("short work", z.Lock.Do(context.Background(), sleepFor(time.Millisecond)), nil)
+		wantNoSittingOut(z)
+	})
+}
+
+// The calls fill a cache, which the holder has just done, so their work is short this time.
+func TestCallsThatSitOutTakeALockThatStaysFree(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		overload(z, timesOut(z))
+		var calls sync.WaitGroup
+		for range 5 {
+			calls.Go(func() {
+				time.Sleep(50 * time.Millisecond)
+				z.WantError("a late call", z.Lock.Do(timesOut(z)(), sleepFor(0)), nil)
+			})
+		}
+		if waited := doLate(z); waited < late+400*time.Millisecond {
+			z.Errorf("got a wait of %v, want the call to give way first", waited)
+		}
+		calls.Wait()
+	})
+}
+
+// The last job begins with 3.5 s left, although an earlier one has taken 7 s.
+func TestAShorterRunEndsTheSittingOutOfABatch(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		overload(z, timesOut(z))
+		z.WantError("the long job", doBehind(z, 0, z.Context, 7*time.Second), nil)
+		ctx, cancel := context.WithTimeout(z.Context(), 11*time.Second)
+		defer cancel()
+		start := time.Now()
+		var calls sync.WaitGroup
+		for range 6 {
+			calls.Go(func() { z.WantError("a job", z.Lock.Do(ctx, sleepFor(1500*time.Millisecond)), nil) })
+		}
+		calls.Wait()
+		wantAbout(z, "the batch", start, 9*time.Second)
 	})
 }
 
 func TestOneInterruptionMakesNoCallSitOut(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.WantError("the interrupted call", doBehind(z, time.Second, timesOut(z), time.Minute), errHungUp)
-		z.WantError("a late call", doBehind(z, 3500*time.Millisecond, timesOut(z), 0), nil)
+		z.WantError("a late call", doBehind(z, 3700*time.Millisecond, timesOut(z), 0), nil)
 	})
 }
 
-func TestRefusalsDoNotKeepCallsSittingOut(t *testing.T) {
+func TestCallsSitOutOnlyForAWhileAfterAnInterruption(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		overload(z, timesOut(z))
-		for start := time.Now(); time.Since(start) < 2*time.Minute; {
-			_ = doBehind(z, late, timesOut(z), 0)
+		for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(20 * time.Second) {
+			z.WantError("a call in time", doBehind(z, 0, timesOut(z), 1600*time.Millisecond), nil)
 		}
-		z.WantError("a late call", doBehind(z, late, timesOut(z), 0), nil)
+		wantNoSittingOut(z)
 	})
 }
 
@@ -82,11 +135,19 @@ func TestRefusalsDoNotKeepCallsSittingOut(t *testing.T) {
 func TestACallThatOutlivesItsExpectedTimeoutWaitsAgain(t *testing.T) {
 	forEachExclusiveLock(t, func(z *fixture.Env) {
 		overload(z, hangsUp(z))
+		const held = 4200 * time.Millisecond
 		start, want := time.Now(), 4500*time.Millisecond
 		if strings.HasSuffix(z.Name(), "/fair") || strings.HasSuffix(z.Name(), "/multi") {
-			want = late
+			want = held
 		}
-		z.WantError("a patient call", doBehind(z, late, z.Context, 0), nil)
+		z.WantError("a patient call", doBehind(z, held, z.Context, 0), nil)
 		wantAbout(z, "a patient call", start, want)
+	})
+}
+
+func TestOneHangUpDoesNotShortenAWait(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		overload(z, hangsUp(z))
+		z.WantError("a patient call", doBehind(z, 3800*time.Millisecond, z.Context, 0, holdfast.WithWait(4*time.Second)), nil)
 	})
 }

@@ -15,6 +15,9 @@ import (
 const protectedWork = time.Second
 
 // sleepFor returns work that takes d, or returns the cause with which its context ends first.
+// Inlining would make it a different function at each call site; see late_work_test.go.
+//
+//go:noinline
 func sleepFor(d time.Duration) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
