@@ -26,9 +26,7 @@ import (
 // call is expected to last as long as the oldest one that was canceled. Each call can wait for a
 // quarter of its time.
 //
-// The next run may be shorter, so a call only gives way to others. It waits again if the lock
-// stays free, if it outlives its expected cancellation, or if a shorter run changes the estimate.
-// One call for each function watches for that, and the others follow it in turn.
+// The next run may be shorter, so a call only gives way to others; see do_sitout.go.
 //
 // Exclusion does not depend on this rule, because it only interrupts a wait.
 
@@ -36,10 +34,6 @@ const (
 	minLongRuns = 2               // a single one may have hung
 	paceMemory  = 2 * time.Minute // of a long run, and of an overload
 	maxPaces    = 1024            // for one client
-	// A lock is idle after idleChecks queries in a row have found it free. Under overload, a
-	// call with enough time usually arrives before that.
-	idleChecks   = 4
-	idleInterval = 150 * time.Millisecond
 )
 
 // A paceKey identifies a kind of work: a function's code, under one lock.
@@ -147,9 +141,9 @@ func (w *Work) recordFailure(err error) {
 }
 
 // Pace returns the context with which the work first tries to acquire l, whose first client is
-// e. That is ctx, or one that ends sooner. The caller must then call EndWait. isFair reports
-// whether the call would lose its place in a fair queue by waiting again.
-func (w *Work) Pace(ctx context.Context, e *Engine, l locking.Lock, isFair func() bool) (paced context.Context, cancel func()) {
+// e. That is ctx, or one that ends sooner. The caller must then call EndWait. anyMember reports
+// whether l or one of its members passes a test.
+func (w *Work) Pace(ctx context.Context, e *Engine, l locking.Lock, anyMember func(func(*holding.Resource) bool) bool) (paced context.Context, cancel func()) {
 	if ctx == nil || e == nil || !w.Options.Protected {
 		return ctx, nil
 	}
@@ -162,16 +156,19 @@ func (w *Work) Pace(ctx context.Context, e *Engine, l locking.Lock, isFair func(
 	allowed, rejoins := p.canceledAt, p.canceledAt+p.canceledAt/8
 	if deadline, limited := ctx.Deadline(); limited {
 		allowed, rejoins = time.Until(deadline), never
-	} else if isFair() || w.Options.Bounded && w.Options.Wait <= rejoins { // it could not prove more patient
-		return ctx, nil
+	} else if anyMember(isFair) || w.Options.Bounded && w.Options.Wait <= rejoins {
+		return ctx, nil // a more patient call would have lost its place, or its whole wait
 	}
 	wait := max(allowed-p.needs(), allowed/4)
 	if p.needs() >= allowed || w.Options.Bounded && w.Options.Wait <= wait {
 		return ctx, nil
 	}
-	w.backend, w.allowed, w.rejoins = e.Backend, allowed, rejoins
+	w.backend, w.allowed, w.rejoins, w.polls = e.Backend, allowed, rejoins, anyMember(isPolling)
 	return context.WithTimeout(ctx, wait)
 }
+
+func isFair(r *holding.Resource) bool    { return r.Fair }
+func isPolling(r *holding.Resource) bool { return r.Polling != nil }
 
 // EndWait handles the result of an acquire, for which Pace has returned cancel. It returns the
 // error of the call, unless the caller has to acquire again with ctx and the new w.Options.
@@ -193,66 +190,4 @@ func (w *Work) EndWait(ctx context.Context, cancel func(), err error) (again boo
 	}
 	w.recordFailure(err)
 	return false, err
-}
-
-// sitOut sleeps until the call's context or wait ends, and returns its error, given that of the
-// shortened wait. It returns sooner if the call must wait again, as it must in an outage.
-func (w *Work) sitOut(ctx context.Context, err error) (again bool, _ error) {
-	left, isDelay := backend.DelayLeft(err)
-	if !isDelay && !errors.Is(err, locking.ErrNotAcquired) {
-		return true, err
-	}
-	// These omit the error of the shortened context.
-	if err = backend.BusyError(time.Time{}, "the lock was busy until too little time was left for the work"); isDelay {
-		err = backend.DelayError(time.Now().Add(left))
-	}
-	until := w.rejoins
-	if w.Options.Bounded {
-		until = min(until, w.Options.Wait)
-	}
-	sitting, cancel := context.WithTimeout(ctx, until-time.Since(w.Called))
-	defer cancel()
-	switch rejoins := w.watchLock(sitting); {
-	case w.backend.Running.Err() != nil:
-		return false, locking.ErrClosed
-	case rejoins:
-		return true, err
-	case ctx.Err() != nil, until < w.rejoins: // or the wait has ended
-		return false, backend.WithContextError(ctx, err)
-	}
-	w.updatePace(false, func(p *pace) { p.canceledAt = 0 })
-	return true, err
-}
-
-// watchLock blocks until a call that sits out has no more reason to, and returns true. It returns
-// false if ctx ends or the client is closed first.
-func (w *Work) watchLock(ctx context.Context) (rejoins bool) {
-	watcher := w.currentPace().watcher
-	if watcher == nil {
-		return true
-	}
-	select {
-	case watcher <- struct{}{}:
-		defer func() { <-watcher }()
-	case <-ctx.Done():
-		return false
-	case <-w.backend.Closed:
-		return false
-	}
-	for free := 0; free < idleChecks; {
-		if needs := w.currentPace().needs(); needs == 0 || needs < w.allowed-time.Since(w.Called) {
-			return true
-		}
-		if !w.backend.Sleep(ctx, idleInterval, w.backend.Closed) {
-			return false
-		}
-		locked, err := w.lock.IsLocked(ctx)
-		if err != nil {
-			return ctx.Err() == nil
-		}
-		if free++; locked {
-			free = 0
-		}
-	}
-	return true
 }

@@ -3,7 +3,6 @@ package holds
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -67,7 +66,7 @@ func TestLongWorkThatWasInterruptedDoesNotStartTooLate(t *testing.T) {
 		}
 		z.WantError("the call that it gave way to", <-timely, nil)
 
-		start, err = time.Now(), doBehind(z, late, timesOut(z), 0, holdfast.WithWait(2700*time.Millisecond))
+		start, err = time.Now(), doBehind(z, 2900*time.Millisecond, timesOut(z), 0, holdfast.WithWait(2700*time.Millisecond))
 		wantAbout(z, "a call with a wait", start, 2700*time.Millisecond)
 		if !errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, context.DeadlineExceeded) {
 			z.Errorf("a call with a wait: got %v, want only ErrNotAcquired", err)
@@ -89,10 +88,78 @@ func TestCallsThatSitOutTakeALockThatStaysFree(t *testing.T) {
 				z.WantError("a late call", z.Lock.Do(timesOut(z)(), sleepFor(0)), nil)
 			})
 		}
-		if waited := doLate(z); waited < late+400*time.Millisecond {
-			z.Errorf("got a wait of %v, want the call to give way first", waited)
+		if waited := doLate(z); waited < late+400*time.Millisecond || waited > late+time.Second {
+			z.Errorf("got a wait of %v, want about 600 ms more than %v", waited, late)
 		}
 		calls.Wait()
+	})
+}
+
+func TestACallThatSitsOutTakesALockThatIsFreedAtItsEnd(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		overload(z, timesOut(z))
+		z.WantError("a late call", doBehind(z, 3600*time.Millisecond, timesOut(z), 0), nil)
+	})
+}
+
+// Two workers keep the lock busy with turns of 50 ms.
+func TestCallsDoNotSitOutForShortWork(t *testing.T) {
+	forEachExclusiveLock(t, func(z *fixture.Env) {
+		overload(z, timesOut(z))
+		ctx, stop := context.WithCancel(z.Context())
+		var workers sync.WaitGroup
+		for range 2 {
+			workers.Go(func() {
+				for time.Sleep(time.Second); ctx.Err() == nil; {
+					_ = z.Other.Do(ctx, sleepFor(50*time.Millisecond))
+				}
+			})
+		}
+		doLate(z)
+		stop()
+		workers.Wait()
+	})
+}
+
+// sitOutTogether makes 20 calls of l with a deadline of 30 s, which sit out after 9 s while a
+// holder has the lock for held. It returns their errors.
+func sitOutTogether(z *fixture.Env, l holdfast.Lock, held time.Duration, meanwhile func()) []error {
+	z.Lock = l
+	overload(z, timesOut(z))
+	z.WantError("the long job", doBehind(z, 0, z.Context, 20*time.Second), nil)
+	h := z.MustLock(z.Other)
+	time.AfterFunc(held, func() { _ = h.Unlock(z.Context()) })
+	var calls sync.WaitGroup
+	errs := make([]error, 20)
+	for i := range errs {
+		calls.Go(func() {
+			ctx, cancel := context.WithTimeout(z.Context(), 30*time.Second)
+			defer cancel()
+			errs[i] = l.Do(ctx, sleepFor(5*time.Millisecond))
+		})
+		time.Sleep(20 * time.Millisecond)
+	}
+	meanwhile()
+	calls.Wait()
+	return errs
+}
+
+func TestPollingCallsThatSitOutDoNotRejoinInLockstep(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		polling := fixture.ExclusiveLocks["polling"](z.Client, z.Lock.Name())
+		for _, err := range sitOutTogether(z, polling, 24*time.Second, func() {}) {
+			z.WantError("a polling call", err, nil)
+		}
+	})
+}
+
+func TestCallsThatSitOutReportAnOutage(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		defer z.Proxy.BlackHole(false)
+		outage := func() { time.AfterFunc(10*time.Second, func() { z.Proxy.BlackHole(true) }) }
+		for _, err := range sitOutTogether(z, z.Lock, 12*time.Second, outage) {
+			z.WantError("a call in an outage", err, holdfast.ErrUnavailable)
+		}
 	})
 }
 
@@ -130,24 +197,19 @@ func TestCallsSitOutOnlyForAWhileAfterAnInterruption(t *testing.T) {
 	})
 }
 
-// Callers hang up after 4 s, so the next is expected to. It sits out until 4.5 s, unless that
-// would cost its place in a fair queue.
+// Callers hang up after 4 s, so the next is expected to. It is back in the queue after 4.5 s.
 func TestACallThatOutlivesItsExpectedTimeoutWaitsAgain(t *testing.T) {
 	forEachExclusiveLock(t, func(z *fixture.Env) {
 		overload(z, hangsUp(z))
-		const held = 4200 * time.Millisecond
-		start, want := time.Now(), 4500*time.Millisecond
-		if strings.HasSuffix(z.Name(), "/fair") || strings.HasSuffix(z.Name(), "/multi") {
-			want = held
-		}
-		z.WantError("a patient call", doBehind(z, held, z.Context, 0), nil)
-		wantAbout(z, "a patient call", start, want)
+		start := time.Now()
+		z.WantError("a patient call", doBehind(z, 5*time.Second, z.Context, 0), nil)
+		wantAbout(z, "a patient call", start, 5*time.Second)
 	})
 }
 
 func TestOneHangUpDoesNotShortenAWait(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		overload(z, hangsUp(z))
-		z.WantError("a patient call", doBehind(z, 3800*time.Millisecond, z.Context, 0, holdfast.WithWait(4*time.Second)), nil)
+		z.WantError("a patient call", doBehind(z, 3950*time.Millisecond, z.Context, 0, holdfast.WithWait(4*time.Second)), nil)
 	})
 }

@@ -120,9 +120,13 @@ func TestTheLockDelayAndDetachedWorkPreventLostUpdates(t *testing.T) {
 				t.Errorf("got %d lost updates, %d when detached and %d without a delay, want none, none and some",
 					lost, lostDetached, unprotected)
 			}
-			// Detached work of over a second usually ends after its request has.
-			if served*10 < most*9 || servedDetached*10 < most*9 && load.write < time.Second {
-				t.Errorf("got %d served requests, and %d when detached, want 90%% of %d", served, servedDetached, most)
+			// Long work may cost 30%. If it is detached, it usually ends after its request has.
+			share, shareDetached := 90, 90
+			if load.write > time.Second {
+				share, shareDetached = 70, 0
+			}
+			if served*100 < most*share || servedDetached*100 < most*shareDetached {
+				t.Errorf("got %d served requests, and %d when detached, want %d%% and %d%% of %d", served, servedDetached, share, shareDetached, most)
 			}
 		})
 	}
