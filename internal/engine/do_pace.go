@@ -31,9 +31,10 @@ import (
 // Exclusion does not depend on this rule, because it only interrupts a wait.
 
 const (
-	minLongRuns = 2               // a single one may have hung
-	paceMemory  = 2 * time.Minute // of a long run, and of an overload
-	maxPaces    = 1024            // for one client
+	minLongRuns    = 2                // a single one may have hung
+	overloadMemory = 2 * time.Minute  // after the last interruption
+	paceMemory     = 10 * time.Minute // after the last long run; each of many clients has few
+	maxPaces       = 1024             // for one client
 )
 
 // A paceKey identifies a kind of work: a function's code, under one lock.
@@ -48,8 +49,9 @@ type pace struct {
 	lastRun    time.Time
 	completed  [2]time.Duration // the lengths of the last successful runs
 	overloaded time.Time        // when long work was last interrupted while a call had to wait
+	shortTurn  time.Time        // when the lock last changed hands quickly
 	canceledAt time.Duration    // the highest age at which a call was canceled; 0 if unknown
-	watcher    chan struct{}    // full while a call that sits out watches the lock
+	watcher    chan struct{}    // full while a call watches the lock
 }
 
 func (p pace) isOld() bool { return time.Since(p.lastRun) > paceMemory }
@@ -57,7 +59,7 @@ func (p pace) isOld() bool { return time.Since(p.lastRun) > paceMemory }
 // needs returns the time that a call must have left in order to wait, which is 0 unless the rule
 // applies. The margin allows for the acquire.
 func (p pace) needs() time.Duration {
-	if p.longRuns < minLongRuns || time.Since(p.overloaded) > paceMemory {
+	if p.longRuns < minLongRuns || time.Since(p.overloaded) > overloadMemory {
 		return 0
 	}
 	longer := max(p.completed[0], p.completed[1])
@@ -164,23 +166,25 @@ func (w *Work) Pace(ctx context.Context, e *Engine, l locking.Lock, anyMember fu
 		return ctx, nil
 	}
 	w.backend, w.allowed, w.rejoins, w.polls = e.Backend, allowed, rejoins, anyMember(isPolling)
-	return context.WithTimeout(ctx, wait)
+	return w.leaveAfter(ctx, wait, p.watcher)
 }
 
 func isFair(r *holding.Resource) bool    { return r.Fair }
 func isPolling(r *holding.Resource) bool { return r.Polling != nil }
 
-// EndWait handles the result of an acquire, for which Pace has returned cancel. It returns the
-// error of the call, unless the caller has to acquire again with ctx and the new w.Options.
-func (w *Work) EndWait(ctx context.Context, cancel func(), err error) (again bool, _ error) {
+// EndWait handles the result of an acquire, for which Pace has returned paced and cancel. It returns
+// the error of the call, unless the caller has to acquire again with ctx and the new w.Options.
+func (w *Work) EndWait(ctx, paced context.Context, cancel func(), err error) (again bool, _ error) {
+	gaveWay := false
 	if cancel != nil {
+		gaveWay = context.Cause(paced) == errGaveWay
 		cancel()
 	}
 	if err == nil || w.paces == nil {
 		return false, err
 	}
 	var failure *locking.LockError
-	if cancel != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) && errors.As(err, &failure) {
+	if gaveWay && isContextError(err) && errors.As(err, &failure) {
 		if again, failure.Err = w.sitOut(ctx, failure.Err); again {
 			if w.Options.Bounded { // a wait of 0 would not limit its attempt
 				w.Options.Wait = max(w.Options.Wait-time.Since(w.Called), time.Millisecond).Truncate(time.Millisecond)

@@ -10,12 +10,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/locking"
 )
 
-// This file has what a call does after the rule in do_pace.go has made it leave the queue.
+// This file has how a call leaves the queue under the rule in do_pace.go, and when it returns.
 //
-// It sits out only while other long work uses the lock. It waits again if the lock has time to
-// spare or changes hands quickly, if a shorter run changes the estimate, if it outlives its
-// expected cancellation, or if Redis fails. One call for each function watches the lock, and the
-// others follow it in turn.
+// It gives way only to other long work, so it keeps its place if the lock has just changed hands
+// quickly. It waits again if that happens later, if the lock has time to spare, if a shorter run
+// changes the estimate, if it outlives its expected cancellation, or if Redis fails. One call for
+// each function watches the lock, and the others follow it in turn.
 
 // A lock has time to spare once idleChecks queries have found it free. Under overload, a call
 // with enough time usually arrives before that.
@@ -23,8 +23,82 @@ const (
 	idleChecks   = 4
 	idleInterval = 150 * time.Millisecond
 	lastCheck    = 2 * idleInterval // before the end of a call
-	shortTurn    = protectedWork * 3 / 4
+	minInterval  = 10 * time.Millisecond
 )
+
+// errGaveWay ends the wait of a call that leaves the queue.
+var errGaveWay = errors.New("holdfast: too little time is left for the work")
+
+// A pacedContext reports errGaveWay as a deadline, because the error of a canceled call does not
+// say whether the lock was busy.
+type pacedContext struct{ context.Context }
+
+func (c pacedContext) Err() error {
+	err := c.Context.Err()
+	if err != nil && context.Cause(c.Context) == errGaveWay {
+		return context.DeadlineExceeded
+	}
+	return err
+}
+
+// leaveAfter returns a context that ends after wait, if the call must then give way. For the last
+// protectedWork before that, the call watches the lock, unless another one does.
+func (w Work) leaveAfter(ctx context.Context, wait time.Duration, watcher chan struct{}) (context.Context, func()) {
+	paced, cancel := context.WithCancelCause(ctx)
+	watching, stopWatching := context.WithTimeout(paced, wait)
+	watch := time.AfterFunc(wait-protectedWork, func() {
+		select {
+		case watcher <- struct{}{}:
+			defer func() { <-watcher }()
+		default:
+			return
+		}
+		for turns := (turnWatch{work: &w}); ; {
+			if _, err := turns.isFree(watching); err != nil || !w.backend.Sleep(watching, idleInterval, w.backend.Closed) {
+				return
+			}
+		}
+	})
+	leave := time.AfterFunc(wait, func() {
+		if w.mustGiveWay() {
+			cancel(errGaveWay)
+		}
+	})
+	return pacedContext{paced}, func() { watch.Stop(); leave.Stop(); stopWatching(); cancel(nil) }
+}
+
+// mustGiveWay reports whether the rule applies to the call now.
+func (w *Work) mustGiveWay() bool {
+	p := w.currentPace()
+	return p.needs() >= max(w.allowed-time.Since(w.Called), 1) && time.Since(p.shortTurn) > protectedWork
+}
+
+// A turnWatch notices short turns at a lock from the ends of its leases.
+type turnWatch struct {
+	work             *Work
+	leaseEnd, change time.Time
+}
+
+// isFree queries the lock, and records a short turn in the work's pace. The renewals of a lease
+// of a few seconds look like short turns too, which merely suspends the rule.
+func (t *turnWatch) isFree(ctx context.Context) (bool, error) {
+	ttl, err := t.work.lock.RemainingTTL(ctx)
+	if errors.Is(err, locking.ErrNotHeld) {
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	now := time.Now()
+	// Between holders with equal leases, the end moves by the length of a turn.
+	if moved := now.Add(ttl).Sub(t.leaseEnd); !t.leaseEnd.IsZero() && moved.Abs() > idleInterval/3 {
+		if now.Sub(t.change) < protectedWork-2*idleInterval || 0 < moved && moved < protectedWork-2*minInterval {
+			t.work.updatePace(false, func(p *pace) { p.shortTurn = now })
+		}
+		t.change = now
+	}
+	t.leaseEnd = now.Add(ttl)
+	return false, nil
+}
 
 // sitOut sleeps until the call's context or wait ends, and returns its error, given that of the
 // shortened wait. It returns sooner if the call must wait again.
@@ -77,34 +151,22 @@ func (w *Work) watchLock(ctx context.Context) (rejoins bool) {
 		return false
 	}
 	end, _ := ctx.Deadline()
-	var leaseEnd, turnBegan time.Time
-	for free := 0; ; {
-		if needs := w.currentPace().needs(); needs == 0 || needs < w.allowed-time.Since(w.Called) {
-			return true
-		}
-		if !w.backend.Sleep(ctx, idleInterval, w.backend.Closed) {
+	turns := turnWatch{work: w}
+	for checks := 0; w.mustGiveWay(); {
+		if !w.backend.Sleep(ctx, min(idleInterval, max(time.Until(end)/2, minInterval)), w.backend.Closed) {
 			return false
 		}
-		switch ttl, err := w.lock.RemainingTTL(ctx); {
-		case errors.Is(err, locking.ErrNotHeld):
-			if free++; free == idleChecks || time.Until(end) < lastCheck {
-				return true
-			}
-		case err == nil:
-			// A later end of the lease means a new holder, or else a renewal, which is rare.
-			now := time.Now()
-			if !leaseEnd.IsZero() && now.Add(ttl).Sub(leaseEnd) > idleInterval/3 {
-				if now.Sub(turnBegan) < shortTurn {
-					return true
-				}
-				turnBegan = now
-			}
-			leaseEnd = now.Add(ttl)
-		case ctx.Err() != nil:
+		switch isFree, err := turns.isFree(ctx); {
+		case err != nil && ctx.Err() != nil:
 			return false
-		default: // the other calls must report the outage too
+		case err != nil: // the other calls must report the outage too
 			w.updatePace(false, func(p *pace) { p.overloaded = time.Time{} })
 			return true
+		case isFree:
+			if checks++; checks == idleChecks || time.Until(end) < lastCheck {
+				return true
+			}
 		}
 	}
+	return true
 }

@@ -98,7 +98,11 @@ func TestCallsThatSitOutTakeALockThatStaysFree(t *testing.T) {
 func TestACallThatSitsOutTakesALockThatIsFreedAtItsEnd(t *testing.T) {
 	forEachExclusiveLock(t, func(z *fixture.Env) {
 		overload(z, timesOut(z))
+		start := time.Now()
 		z.WantError("a late call", doBehind(z, 3600*time.Millisecond, timesOut(z), 0), nil)
+		if waited := time.Since(start); waited > 3900*time.Millisecond {
+			z.Errorf("got a wait of %v, want 100 ms of the call's 4 s left", waited)
+		}
 	})
 }
 
@@ -118,6 +122,23 @@ func TestCallsDoNotSitOutForShortWork(t *testing.T) {
 		doLate(z)
 		stop()
 		workers.Wait()
+	})
+}
+
+// The call's turn comes after 3 s of short work, and 3 s more of it are behind the call.
+func TestACallKeepsItsPlaceAmongShortWork(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		overload(z, timesOut(z))
+		var calls sync.WaitGroup
+		for i := range 60 {
+			calls.Go(func() {
+				time.Sleep(time.Duration(i) * time.Millisecond)
+				_ = z.Lock.Do(z.Context(), func(context.Context) error { time.Sleep(100 * time.Millisecond); return nil })
+			})
+		}
+		time.Sleep(30 * time.Millisecond)
+		z.WantError("a late call", z.Lock.Do(timesOut(z)(), sleepFor(0)), nil)
+		calls.Wait()
 	})
 }
 
@@ -183,7 +204,9 @@ func TestAShorterRunEndsTheSittingOutOfABatch(t *testing.T) {
 func TestOneInterruptionMakesNoCallSitOut(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.WantError("the interrupted call", doBehind(z, time.Second, timesOut(z), time.Minute), errHungUp)
-		z.WantError("a late call", doBehind(z, 3700*time.Millisecond, timesOut(z), 0), nil)
+		start := time.Now()
+		z.WantError("a late call", doBehind(z, 3100*time.Millisecond, timesOut(z), 0), nil)
+		wantAbout(z, "a late call", start, 3100*time.Millisecond)
 	})
 }
 
