@@ -42,7 +42,7 @@ func (c pacedContext) Err() error {
 }
 
 // leaveAfter returns a context that ends after wait, if the call must then give way. For the last
-// protectedWork before that, the call watches the lock, unless another one does.
+// protectedWork before that, the call watches the lock, or waits for its turn to.
 func (w Work) leaveAfter(ctx context.Context, wait time.Duration, watcher chan struct{}) (context.Context, func()) {
 	paced, cancel := context.WithCancelCause(ctx)
 	watching, stopWatching := context.WithTimeout(paced, wait)
@@ -50,7 +50,7 @@ func (w Work) leaveAfter(ctx context.Context, wait time.Duration, watcher chan s
 		select {
 		case watcher <- struct{}{}:
 			defer func() { <-watcher }()
-		default:
+		case <-watching.Done():
 			return
 		}
 		for turns := (turnWatch{work: &w}); ; {

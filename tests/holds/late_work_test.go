@@ -125,19 +125,31 @@ func TestCallsDoNotSitOutForShortWork(t *testing.T) {
 	})
 }
 
-// The call's turn comes after 3 s of short work, and 3 s more of it are behind the call.
+// Turns of 300 ms are ahead of two calls and behind them. The second call's last second in the
+// queue begins just before the first one's ends.
 func TestACallKeepsItsPlaceAmongShortWork(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		overload(z, timesOut(z))
 		var calls sync.WaitGroup
-		for i := range 60 {
-			calls.Go(func() {
-				time.Sleep(time.Duration(i) * time.Millisecond)
-				_ = z.Lock.Do(z.Context(), func(context.Context) error { time.Sleep(100 * time.Millisecond); return nil })
-			})
+		shortTurns := func(n int) {
+			for range n {
+				calls.Go(func() {
+					_ = z.Lock.Do(z.Context(), func(context.Context) error { time.Sleep(300 * time.Millisecond); return nil })
+				})
+				time.Sleep(time.Millisecond)
+			}
 		}
-		time.Sleep(30 * time.Millisecond)
-		z.WantError("a late call", z.Lock.Do(timesOut(z)(), sleepFor(0)), nil)
+		z.WantError("the long job", doBehind(z, 0, z.Context, 6*time.Second), nil)
+		shortTurns(18)
+		for _, gap := range []time.Duration{900 * time.Millisecond, time.Millisecond} {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(z.Context(), 10*time.Second)
+				defer cancel()
+				z.WantError("a late call", z.Lock.Do(ctx, sleepFor(1500*time.Millisecond)), nil)
+			})
+			time.Sleep(gap)
+		}
+		shortTurns(18)
 		calls.Wait()
 	})
 }
@@ -204,6 +216,7 @@ func TestAShorterRunEndsTheSittingOutOfABatch(t *testing.T) {
 func TestOneInterruptionMakesNoCallSitOut(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.WantError("the interrupted call", doBehind(z, time.Second, timesOut(z), time.Minute), errHungUp)
+		time.Sleep(4 * time.Second) // the lock delay
 		start := time.Now()
 		z.WantError("a late call", doBehind(z, 3100*time.Millisecond, timesOut(z), 0), nil)
 		wantAbout(z, "a late call", start, 3100*time.Millisecond)
