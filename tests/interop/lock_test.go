@@ -345,15 +345,20 @@ func manyWaiters(f *fixture) {
 	for i, h := range handles {
 		go func() { // callLimit bounds it
 			got := <-pending[i]
-			if got.err == nil {
+			if got.ok {
 				got.err = h.do(call{"unlock", h.lock, 0, 0}).err
+			} else if got.err == nil {
+				got.err = fmt.Errorf("waiter %d got no turn", i)
 			}
 			turns <- got.err
 		}()
 	}
 	for range handles {
 		if err := <-turns; err != nil {
-			f.Error(err)
+			f.Errorf("%v; the first client is %s, and the second %s", err, f.first.id(), f.second.id())
+			for _, name := range f.spec.names {
+				f.Logf("%s is held by %q", name, f.holdCounts(name))
+			}
 		}
 	}
 	redistest.Eventually(f, 5*time.Second, "the lock is free", func() bool { return f.holdCounts(f.spec.names[0]) == "" })
