@@ -60,7 +60,7 @@ func (b *Backend) await(
 		end = own
 	}
 	// Holders have only the grace period to find a new master, so their witness always tries.
-	server, urgent := b.Topology.ServerOf(key), ops[0].Script == script.WitnessScript
+	server, urgent := b.Topology.ServerOf(key), ops[0].IsWitness()
 	var took time.Duration
 	for range b.Sender.Connections(key) + 1 {
 		// A try that is cut short would turn the refusal into an unknown outcome.

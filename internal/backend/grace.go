@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -17,11 +16,3 @@ func (b *Backend) AwaitGrace(ctx context.Context, err error) bool {
 	return grace != nil && outlasts(ctx, grace.Until) && b.Sleep(ctx, max(time.Until(grace.Until), 0), b.Closed)
 }
 
-// logGrace logs that the server of key has begun a grace period.
-func (b *Backend) logGrace(key string, until time.Time) {
-	args := []any{"until", until}
-	if server := cmp.Or(b.Topology.ServerOf(key), b.Server.Address()); server != "" {
-		args = append(args, "server", server)
-	}
-	b.Warn("Redis may have lost locks in a restart, failover or flush; new locks wait for the failover grace period", args...)
-}

@@ -9,7 +9,8 @@
 -- NewProgram defines run(verb, KEYS, K, ARGV, A) above, where verb is a script's name.
 -- The operation's keys start after KEYS[K], and its arguments after ARGV[A].
 local name = ARGV[#ARGV]
--- Returned as the error of the whole command, this makes the client look for the master.
+-- Returned as the error of the whole command, this makes the client look for the master. A
+-- former master appends its receipt; see receipt.go.
 local readonlyError = "READONLY You can't write against a read only replica."
 
 if name ~= '' and name ~= 'all' then
@@ -20,7 +21,9 @@ if name ~= '' and name ~= 'all' then
     if not reply.err then return reply end
     reply = reply.err
   end
-  if type(reply) == 'string' and string.find(reply, 'READONLY ', 1, true) then return redis.error_reply(readonlyError) end
+  if type(reply) == 'string' and string.find(reply, 'READONLY ', 1, true) then
+    return redis.error_reply(readonlyError .. (run('server.receipt') or ''))
+  end
   return reply
 end
 
@@ -82,5 +85,5 @@ else
     key, arg = key + nkeys, arg + nargs
   end
 end
-if refused then return redis.error_reply(readonlyError) end
+if refused then return redis.error_reply(readonlyError .. (run('server.receipt') or '')) end
 return replies

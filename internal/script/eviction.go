@@ -12,14 +12,12 @@ import (
 // A server that evicts a lock grants it again while its holder still trusts it. So a server
 // that is about to evict locks refuses new owners, as it would with the policy noeviction.
 // The earlier holder learns of the loss at its next verification (see Identity.Version).
-// witness.lua has the rule, which cannot foresee a server that fills up and empties again
+// memory.lua has the rule, which cannot foresee a server that fills up and empties again
 // between two readings.
 type memoryReading struct {
-	policy  string // empty if the server evicts nothing
-	evicted int64
-	// endangered is the TTL below which it is about to evict locks. It is negative if that
-	// applies to all.
-	endangered time.Duration
+	policy     string // empty if the server evicts nothing
+	evicted    int64
+	endangered bool      // it is about to evict locks
 	sent       time.Time // of the witness
 }
 
@@ -27,14 +25,41 @@ type memoryReading struct {
 // Confirmation, that spares most batches the cost of INFO.
 func (m *memoryReading) isDue() bool { return m == nil || time.Since(m.sent) >= witnessLife/2 }
 
-// UsualLease stands for the leases of a client's holds, which the witness does not know, and for
-// any longer fixed lease, which runs down.
-const UsualLease = 30 * time.Second
+// parseMemory decodes the result of memory.lua, which is empty if it was not read.
+func parseMemory(value any) (m memoryReading, valid bool) {
+	values, valid := value.([]any)
+	if len(values) != 3 {
+		return m, valid && len(values) == 0
+	}
+	m.policy, valid = values[0].(string)
+	numbers, err := Reply{Values: values[1:]}.Ints(2)
+	if err != nil {
+		return m, false
+	}
+	m.evicted, m.endangered = numbers[0], numbers[1] == 1
+	return m, valid
+}
 
-// endangers reports whether the server is about to evict a lock with the given lease, of which
-// two thirds are left before a renewal. m may be nil.
-func (m *memoryReading) endangers(lease time.Duration) bool {
-	return m != nil && (m.endangered < 0 || lease/3*2 < m.endangered)
+// recordMemory stores what a witness that was sent at the given time has read.
+func (f *Confirmer) recordMemory(p *primary, m memoryReading, sent time.Time) {
+	m.sent = sent
+	p.memory.Store(&m)
+}
+
+// refusal returns why the server grants no new locks, or nil. m may be nil.
+func (m *memoryReading) refusal() error {
+	if m == nil || !m.endangered {
+		return nil
+	}
+	return evictionError(m.policy)
+}
+
+// version returns the part of Identity.Version that evictions change. m may be nil.
+func (m *memoryReading) version() string {
+	if m.refusal() == nil {
+		return ""
+	}
+	return fmt.Sprint(" ", m.evicted)
 }
 
 // An evictionError names the policy of a server that would evict a lock. Like Redis's own
@@ -55,7 +80,7 @@ func WouldBeEvicted(err error) bool { return errors.As(err, new(evictionError)) 
 // EvictionPolicy returns the policy of the server of key if eviction may have deleted the
 // key, as far as the latest witness has shown. Otherwise it returns "".
 func (f *Confirmer) EvictionPolicy(key string) string {
-	if m := f.stateOf(f.topology.ServerOf(key)).memory.Load(); m != nil && (m.evicted > 0 || m.endangers(0)) {
+	if m := f.stateOf(f.topology.ServerOf(key)).memory.Load(); m != nil && (m.evicted > 0 || m.endangered) {
 		return m.policy
 	}
 	return ""

@@ -87,7 +87,7 @@ func (t *Topology) masterAt(address string) *redis.Client {
 
 // recordRedirect remembers the key of c if it was redirected; see RedirectWitness.
 func (f *Confirmer) recordRedirect(c *command) {
-	if f.topology.nodes != nil && c.last.rewritten.Load() && c.items[0].op.Script != WitnessScript {
+	if f.topology.nodes != nil && c.last.rewritten.Load() && !c.items[0].op.IsWitness() {
 		key := c.items[0].key()
 		f.stateOf(f.topology.ServerOf(key)).redirected.Store(&key)
 	}

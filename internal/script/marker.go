@@ -13,7 +13,7 @@ import (
 )
 
 // The name of a primary's recovery marker, except on a cluster, and what the name of its
-// epoch marker adds to that. witness.lua describes both.
+// epoch marker adds to that. recovery.lua and epoch.lua describe them.
 const (
 	MarkerName  = "holdfast_recovery"
 	EpochSuffix = ":epoch"

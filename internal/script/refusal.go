@@ -3,6 +3,7 @@ package script
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -20,8 +21,7 @@ const (
 
 // A refusal has the reasons for which a server grants no new locks. Each may be nil.
 type refusal struct {
-	delay, grace error
-	eviction     *memoryReading
+	delay, grace, eviction error
 }
 
 // of returns why a success of op must not be trusted, or nil.
@@ -29,8 +29,8 @@ func (r *refusal) of(op *Op) error {
 	switch {
 	case r.delay != nil && op.trust == trustGrant:
 		return r.delay
-	case op.Heeds&HeedsEviction != 0 && r.eviction.endangers(op.Lease):
-		return evictionError(r.eviction.policy)
+	case op.Heeds&HeedsEviction != 0 && r.eviction != nil:
+		return r.eviction
 	case op.Heeds&HeedsGrace != 0:
 		return r.grace
 	}
@@ -48,25 +48,51 @@ func (r *refusal) beforeSending(op *Op) error {
 // refusalAfter returns what the server refuses now, given a sighting of its epoch marker,
 // which may be nil.
 func (p *primaryState) refusalAfter(s *sighting) (r refusal) {
-	if s != nil && s.grace.lasts() {
+	// The signal of an early end may come from another master, so only a new sighting counts.
+	if s != nil && s.grace != nil && time.Now().Before(s.grace.Until) {
 		r.grace = s.grace
 	}
-	if m := p.memory.Load(); m.endangers(0) {
-		r.eviction = m
-	}
+	r.eviction = p.memory.Load().refusal()
 	return r
 }
 
 // A RecoveryError means that a server grants no new locks because of a recovery delay or a
 // grace period.
 type RecoveryError struct {
-	// Since is when the client learned of the pause. Until is when the pause ends.
+	// Since is when the client learned of the pause. Until is when the pause ends at the latest.
 	Since, Until time.Time
 	Grace        bool
+
+	ended *signal // shared by the errors of one pause; may be nil
+}
+
+// A signal is a channel that any goroutine may close.
+type signal struct {
+	closed chan struct{}
+	once   sync.Once
+}
+
+// Ended returns a channel that is closed if the client finds the pause over before Until, as
+// after a failover that has lost nothing. It is not closed when Until passes.
+func (e *RecoveryError) Ended() <-chan struct{} {
+	if e.ended == nil {
+		return nil
+	}
+	return e.ended.closed
+}
+
+// Left returns what is left of the pause, which is 0 if it has ended early.
+func (e *RecoveryError) Left() time.Duration {
+	select {
+	case <-e.Ended():
+		return 0
+	default:
+		return max(time.Until(e.Until), 0)
+	}
 }
 
 func (e *RecoveryError) Error() string {
-	left := (max(time.Until(e.Until), 0) + 100*time.Millisecond - 1).Truncate(100 * time.Millisecond)
+	left := (e.Left() + 100*time.Millisecond - 1).Truncate(100 * time.Millisecond)
 	if !e.Grace {
 		return fmt.Sprintf("holdfast: the server may have lost locks (restart, failover, flush or first use), "+
 			"and its recovery delay has %v left", left)
@@ -76,11 +102,12 @@ func (e *RecoveryError) Error() string {
 		end += fmt.Sprintf(" (%v left)", left)
 	}
 	return "holdfast: the server may have lost locks (restart, failover or flush), " +
-		"and its failover grace period allows no new ones until " + end
+		"and its failover grace period allows no new ones until " + end +
+		"; a test suite that flushes Redis can turn the period off with WithFailoverGrace(0)"
 }
 
 // lasts reports whether the pause is expected to last until now. e may be nil.
-func (e *RecoveryError) lasts() bool { return e != nil && time.Now().Before(e.Until) }
+func (e *RecoveryError) lasts() bool { return e != nil && e.Left() > 0 }
 
 // GraceOf returns the grace period that err reports, or nil.
 func GraceOf(err error) (grace *RecoveryError) {
@@ -92,27 +119,32 @@ func GraceOf(err error) (grace *RecoveryError) {
 
 // beginRecovery records that the server's pause has run for age, and ends after left. If it
 // began before the previous one ended, it continues that one.
-func (p *primaryState) beginRecovery(age, left time.Duration, grace bool) (e *RecoveryError, continues bool) {
-	now := time.Now()
-	e = &RecoveryError{Since: now, Until: now.Add(left), Grace: grace}
-	previous := p.recovery.Load()
-	if continues = previous != nil && now.Add(-age).Before(previous.Until); continues {
-		e.Since = previous.Since
+func (p *primaryState) beginRecovery(age, left time.Duration, grace bool) (e *RecoveryError, isNew bool) {
+	for {
+		now, previous := time.Now(), p.recovery.Load()
+		e = &RecoveryError{Since: now, Until: now.Add(left), Grace: grace, ended: &signal{closed: make(chan struct{})}}
+		if isNew = previous == nil || !now.Add(-age).Before(previous.Until); !isNew {
+			e.Since = previous.Since
+		}
+		if previous.lasts() {
+			e.ended = previous.ended
+		}
+		if p.recovery.CompareAndSwap(previous, e) {
+			return e, isNew
+		}
 	}
-	p.recovery.Store(e)
-	return e, continues
 }
 
 // endRecovery records that the server has no pause, which may be earlier than expected.
 func (p *primaryState) endRecovery() {
-	if e := p.recovery.Load(); e.lasts() {
-		p.recovery.CompareAndSwap(e, &RecoveryError{Since: e.Since, Until: time.Now(), Grace: e.Grace})
+	if e := p.recovery.Load(); e.lasts() && p.recovery.CompareAndSwap(e, &RecoveryError{Since: e.Since, Until: time.Now(), Grace: e.Grace}) {
+		e.ended.once.Do(func() { close(e.ended.closed) })
 	}
 }
 
 // mayRefuse reports whether the server is expected to refuse new locks.
 func (p *primaryState) mayRefuse() bool {
-	return p.recovery.Load().lasts() || p.memory.Load().endangers(0)
+	return p.recovery.Load().lasts() || p.memory.Load().refusal() != nil
 }
 
 // LatestRecovery returns the latest recovery delay or grace period of the server of key, or nil.

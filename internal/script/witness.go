@@ -5,31 +5,74 @@ import (
 	"crypto/rand"
 	_ "embed"
 	"fmt"
-	"strings"
 	"time"
 )
 
-//go:embed witness.lua
-var witnessFile string
+// The parts of the witness's script.
+var (
+	//go:embed witness/info.lua
+	infoPart string
+	//go:embed witness/recovery.lua
+	recoveryPart string
+	//go:embed witness/evidence.lua
+	evidencePart string
+	//go:embed witness/epoch.lua
+	epochPart string
+	//go:embed witness/memory.lua
+	memoryPart string
+	//go:embed witness/witness.lua
+	mainPart string
+	//go:embed witness/receipt.lua
+	receiptPart string
+)
 
-// WitnessScript is the script of a [Witness]. The Program must contain it.
-var WitnessScript = New("server.identify", witnessFile)
+var (
+	witnessScript = New("server.identify", infoPart+recoveryPart+evidencePart+epochPart+memoryPart+mainPart)
+	receiptScript = New("server.receipt", infoPart+receiptPart)
 
-// witnessSource is what follows a batch, with EVAL. With EVALSHA, a NOSCRIPT would leave a
-// whole batch executed but untrusted.
-var witnessSource any = stripComments(witnessFile)
+	// witnessSource is what follows a batch, with EVAL. With EVALSHA, a NOSCRIPT would leave a
+	// whole batch executed but untrusted.
+	witnessSource any = stripComments(witnessScript.Source)
+	receiptSource any = stripComments(receiptScript.Source)
+)
+
+// WitnessScripts returns the scripts that the Program must contain for a [Confirmer].
+func WitnessScripts() []*Script { return []*Script{witnessScript, receiptScript} }
 
 // A Witness is one execution of witness.lua. The recovery delay, the grace period, the
 // refusal of locks that would be evicted and the failover watch all rely on its reading.
 type Witness struct {
-	Op Op
-
 	confirmer *Confirmer
 	server    *primary
 	role      witnessRole
+	request   witnessRequest
 	sent      time.Time
 	churn     uint32 // before it was sent; see Confirmer.churn
-	memory    bool   // it reads the server's memory
+}
+
+// A witnessRequest is the argument of witness.lua.
+type witnessRequest struct {
+	acks         int
+	delay, grace time.Duration
+	memory       bool // read the server's memory
+
+	// The remaining fields are for the epoch marker.
+	token   string // identifies the client
+	name    string // for a new epoch
+	known   string // the marker's field "epoch" as the client last saw it, or empty
+	old     bool   // that marker may have expired, or is another key
+	holds   bool   // the client relies on a hold, which may be on this server
+	receipt string // see receipt.go
+	fix     bool   // keep the grace period from ending early
+}
+
+// String encodes the request. "life" is the least TTL of the epoch marker. Durations are in
+// milliseconds, and booleans are 0 or 1.
+func (r *witnessRequest) String() string {
+	bit := map[bool]int{true: 1}
+	return fmt.Sprintf("acks=%d,delay=%d,grace=%d,memory=%d,life=%d,token=%s,name=%s,known=%s,old=%d,holds=%d,receipt=%s,fix=%d",
+		r.acks, Milliseconds(r.delay), Milliseconds(r.grace), bit[r.memory], Milliseconds(MarkerLife),
+		r.token, r.name, r.known, bit[r.old], bit[r.holds], r.receipt, bit[r.fix])
 }
 
 // A witnessRole selects what a witness does with the key of its primary.
@@ -42,29 +85,31 @@ const (
 )
 
 func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
-	w := &Witness{confirmer: f, server: p, role: role, sent: time.Now(), memory: p.memory.Load().isDue()}
-	acks, delay, grace, memory := 0, time.Duration(0), time.Duration(0), 0
+	w := &Witness{confirmer: f, server: p, role: role, sent: time.Now()}
+	r := &w.request
+	r.memory = p.memory.Load().isDue()
 	if role == confirms {
-		acks, delay = f.Acks, f.RecoveryDelay
+		r.acks, r.delay = f.Acks, f.RecoveryDelay
 	}
-	if w.memory {
-		memory = 1
-	}
-	var newName, known, knownState string
 	if role != identifies && f.Grace > 0 {
-		grace, newName, w.churn = f.Grace, rand.Text()[:8], f.churn(p)
-		known, knownState = f.knownEpoch(p)
+		w.churn = f.churn(p)
+		r.grace, r.token, r.name, r.receipt = f.Grace, f.token, rand.Text()[:8], f.receiptFor(p.marker)
+		f.addEvidence(r, p)
 	}
-	w.Op = Op{Script: WitnessScript, Keys: []string{p.marker}, Args: []any{
-		acks, Milliseconds(delay), Milliseconds(grace), memory,
-		Milliseconds(MarkerLife), f.token, newName, known, knownState,
-	}}
 	return w
 }
 
+// Op returns the operation that sends w by itself.
+func (w *Witness) Op() Op {
+	return Op{Script: witnessScript, Keys: []string{w.server.marker}, Args: []any{w.request.String()}}
+}
+
+// IsWitness reports whether op is a result of [Witness.Op].
+func (op *Op) IsWitness() bool { return op.Script == witnessScript }
+
 // command returns the command that sends w after a batch.
 func (w *Witness) command(ctx context.Context) *command {
-	c := newCommand(ctx, append([]any{"eval", witnessSource, 1, w.server.marker}, w.Op.Args...)...)
+	c := newCommand(ctx, "eval", witnessSource, 1, w.server.marker, w.request.String())
 	c.SetFirstKeyPos(3)
 	return c
 }
@@ -77,7 +122,10 @@ type reading struct {
 	age      time.Duration // of the recovery marker; negative if it cannot start
 	epoch    string        // empty without an epoch marker
 	grace    time.Duration // what is left of it
-	memory   memoryReading
+	// predecessor and awaitsReceipt describe a grace period that began with the epoch.
+	predecessor   string
+	awaitsReceipt bool
+	memory        memoryReading
 }
 
 func parseReading(reply Reply) (r reading, err error) {
@@ -101,7 +149,10 @@ func parseReading(reply Reply) (r reading, err error) {
 		id: text(1), promoted: number(2) == 1,
 		at: time.UnixMicro(number(3)), age: time.Duration(number(4)) * time.Millisecond,
 		epoch: text(5), grace: time.Duration(number(6)) * time.Millisecond,
-		memory: memoryReading{policy: text(7), evicted: number(8), endangered: time.Duration(number(9)) * time.Millisecond},
+		predecessor: text(7), awaitsReceipt: number(8) == 1,
+	}
+	if valid {
+		r.memory, valid = parseMemory(reply.Values[9])
 	}
 	if !valid {
 		return reading{}, reply.Unexpected()
@@ -124,10 +175,8 @@ func (w *Witness) record(reply Reply) (r reading, refused refusal, err error) {
 		return r, refused, err
 	}
 	p := w.server
-	if w.memory {
-		memory := r.memory
-		memory.sent = w.sent
-		p.memory.Store(&memory)
+	if w.request.memory {
+		w.confirmer.recordMemory(p, r.memory, w.sent)
 	}
 	if w.role != identifies {
 		p.checked.Store(sinceEpoch(w.sent))
@@ -163,15 +212,13 @@ type Identity struct {
 	Version string
 }
 
-// Identify records the reply to w.Op, and returns what it shows.
+// Identify records the reply to w.Op(), and returns what it shows.
 func (w *Witness) Identify(reply Reply) Identity {
 	r, _, err := w.record(reply)
 	if w.role != identifies && err == nil && r.epoch == "" {
 		w.server.doWithoutMarker()
 	}
-	version, _, _ := strings.Cut(r.epoch, " ")
-	if m := w.server.memory.Load(); m.endangers(UsualLease) {
-		version += fmt.Sprint(" ", m.evicted)
-	}
+	version := epochName(r.epoch)
+	version += w.server.memory.Load().version()
 	return Identity{ID: r.id, Promoted: r.promoted, Version: version}
 }

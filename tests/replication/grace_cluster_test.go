@@ -106,7 +106,7 @@ func TestASlotMapThatChangesDuringAnAcquireHidesNoFailover(t *testing.T) {
 				Key:   func(name string) string { pauseAt("search"); return name },
 			}})
 			sender.Confirmer.ReliesOnHolds = func() bool { return false }
-			sender.Confirmer.OnGrace = func(string, time.Time) {}
+			sender.Confirmer.OnGrace = func(string, *script.RecoveryError) {}
 			acquire := func() error {
 				call := sender.Start(sender.Confirmer.Grant(script.Op{Script: grant, Keys: []string{"orders"}, Heeds: script.HeedsGrace}))
 				<-call.Done

@@ -61,9 +61,9 @@ const (
 	verbEpochRead = "epoch.read"
 )
 
-// witnessWords is the length of the command that sends internal/script/witness.lua without
-// the dispatcher: EVAL, the source, the number of keys, the marker and nine arguments.
-const witnessWords = 13
+// witnessWords is the length of the command that sends internal/script/witness without
+// the dispatcher: EVAL, the source, the number of keys, the marker and the request.
+const witnessWords = 5
 
 func isWitnessEval(words []string) bool {
 	return len(words) == witnessWords && strings.EqualFold(words[0], "eval") && strings.HasPrefix(words[3], recoveryMarker)
