@@ -17,6 +17,10 @@ import (
 // The refused send was not executed, so this is a retry that the caller could make itself, and
 // is safe even for operations that must not be executed twice. The result lists the unanswered
 // sends of all tries.
+//
+// A cluster node replies MOVED with its own address instead, and go-redis tries only a few
+// connections. It may have lost the reply to one of those tries, so only a call that may have
+// duplicates is repeated.
 
 // replicaMemory is how long calls are not repeated after new connections have been refused too.
 // Otherwise each call would replace the whole pool for as long as the server is read-only.
@@ -49,10 +53,14 @@ func (b *Backend) await(
 	first *script.Call, lastStart, deadline time.Time, once bool, ops []script.Op,
 ) Result {
 	result := b.awaitReply(ctx, hookCtx, stop, first, lastStart, deadline, once, ops)
-	if !script.RefusedByReplica(result.Replies) {
+	conn, key, end := script.AnyConnection, ops[0].Keys[0], deadline
+	refused := func() bool {
+		return result.Replies[0].Err != nil &&
+			(script.RefusedByReplica(result.Replies) || !once && script.RedirectedInPlace(result.Replies, b.Topology.ServerOf(key)))
+	}
+	if !refused() {
 		return result
 	}
-	conn, key, end := script.AnyConnection, ops[0].Keys[0], deadline
 	if once {
 		conn = script.VerifiedConnection
 	}
@@ -69,7 +77,7 @@ func (b *Backend) await(
 		}
 		start, call := time.Now(), b.Sender.StartContext(hookCtx, conn, ops...)
 		result = result.followedBy(b.awaitReply(ctx, hookCtx, stop, call, start, deadline, once, ops))
-		if !script.RefusedByReplica(result.Replies) {
+		if !refused() {
 			return result
 		}
 		took = time.Since(start)

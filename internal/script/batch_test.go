@@ -203,7 +203,7 @@ func TestAPipelineLoadsTheProgramOnce(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		s := NewSender(rdb, program)
 		s.Configure(t.Context(), Options{NoBatching: true})
-		s.Topology.pipelines.Store(pipelinesSafe)
+		s.Topology.hooks.Store(pipelinesSafe)
 		t.Cleanup(s.Close)
 		for _, reply := range awaitReplies(t, s.Start(op(add, "a", ""), op(add, "b", ""), op(add, "c", ""))) {
 			if v, err := reply.Ints(1); err != nil || v[0] != 1 {

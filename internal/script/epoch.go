@@ -11,11 +11,13 @@ import (
 
 // A sighting is what a witness has shown of an epoch marker. It is immutable.
 type sighting struct {
-	server *primary
-	value  string         // the marker's field "epoch"
-	grace  *RecoveryError // nil if there was no grace period
-	sent   time.Time
-	churn  uint32
+	server     *primary
+	value      string         // the marker's field "epoch"
+	grace      *RecoveryError // nil if there was no grace period
+	sent       time.Time
+	churn      churn
+	route      string // see Witness
+	comparison []byte // the argument of check.lua that compares the marker with value
 
 	// granting is the name of the latest epoch that the client has seen outside a grace period.
 	granting string
@@ -48,8 +50,10 @@ func (f *Confirmer) latestSighting(p *primary) *sighting {
 	return latest
 }
 
-// addEvidence adds what the client knows about p to the request of a witness.
-func (f *Confirmer) addEvidence(r *witnessRequest, p *primary) {
+// addEvidence adds what the client knows about its server to the request of w.
+func (f *Confirmer) addEvidence(w *Witness) {
+	r, p := &w.request, w.server
+	r.doubts = w.role == marksEpoch && f.suspectsProxy(p.sighting.Load(), w.churn)
 	if latest := f.latestSighting(p); latest != nil {
 		r.known, r.old = latest.value, latest.server.marker != p.marker || time.Since(latest.sent) > MarkerLife*5/6
 		r.holds = f.ReliesOnHolds() && (!r.old || p.hadHolds.Load() > sinceEpoch(time.Now().Add(-MarkerLife)))
@@ -60,7 +64,11 @@ func (f *Confirmer) addEvidence(r *witnessRequest, p *primary) {
 // faster. The grace period is reported once.
 func (f *Confirmer) recordEpoch(w *Witness, r reading) *sighting {
 	p, name := w.server, epochName(r.epoch)
-	s := &sighting{server: p, value: r.epoch, sent: w.sent, churn: w.churn, granting: name, awaitsReceipt: r.awaitsReceipt}
+	s := &sighting{
+		server: p, value: r.epoch, sent: w.sent, churn: w.churn, route: w.route, comparison: []byte("=" + r.epoch),
+		granting: name, awaitsReceipt: r.awaitsReceipt,
+	}
+	f.noteEpoch(p, name)
 	f.sawEpoch.Store(true)
 	var isNewPeriod bool
 	if r.grace > 0 {
@@ -83,6 +91,18 @@ func (f *Confirmer) recordEpoch(w *Witness, r reading) *sighting {
 	}
 	return s
 }
+
+// noteEpoch compares the name of an epoch with the first one in the marker of p and at its address.
+func (f *Confirmer) noteEpoch(p *primary, name string) {
+	first, _ := f.firstEpochs.LoadOrStore(p.marker, name)
+	if p.firstEpoch.CompareAndSwap(nil, &name); first != name || *p.firstEpoch.Load() != name {
+		f.mayHaveMoved.Store(true)
+	}
+}
+
+// SawOneEpoch reports whether each server has shown the client a single epoch, in a check of
+// every grant. None of its leases can then come from a former master.
+func (f *Confirmer) SawOneEpoch() bool { return f.HasEpochs() && !f.mayHaveMoved.Load() }
 
 // storeSighting stores s unless there is a later sighting, and returns the latest.
 func (p *primaryState) storeSighting(s *sighting) *sighting {
@@ -154,8 +174,10 @@ func (w *Witness) Protection(reply Reply) time.Time {
 	return time.Time{}
 }
 
-// churn returns a number that changes whenever the pools of p dial or discard a connection.
-func (f *Confirmer) churn(p *primary) uint32 {
+// A churn counts the connections that the pools of a server have dialed and discarded.
+type churn struct{ dialed, discarded uint32 }
+
+func (f *Confirmer) churn(p *primary) churn {
 	var stats redis.PoolStats
 	if p.node != nil {
 		stats = *p.node.PoolStats()
@@ -163,9 +185,9 @@ func (f *Confirmer) churn(p *primary) uint32 {
 		stats = f.topology.PoolStats()
 	}
 	if second := stats.PipelineStats; second != nil {
-		stats.Misses += second.Misses + second.StaleConns
+		stats.Misses, stats.StaleConns = stats.Misses+second.Misses, stats.StaleConns+second.StaleConns
 	}
-	return stats.Misses + stats.StaleConns
+	return churn{stats.Misses, stats.StaleConns}
 }
 
 // current returns the latest sighting if it still describes the server, and otherwise nil. A

@@ -44,7 +44,7 @@ func newBatchingSender(rdb redis.UniversalClient, program *Program) *Sender {
 		e = e.with([]string{strings.Repeat(":", i)})
 	}
 	s.Topology.evidence.Store(e)
-	s.Topology.pipelines.Store(pipelinesSafe)
+	s.Topology.hooks.Store(pipelinesSafe)
 	return s
 }
 

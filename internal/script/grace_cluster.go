@@ -45,7 +45,7 @@ func (f *Confirmer) judgeNode(ctx context.Context, p *primary) *verdict {
 		return &v
 	}
 	if p.marker, err = f.markers.keyOn(p.node, &p.choice); errors.Is(err, errNoMarker) {
-		p.doWithoutMarker()
+		f.doWithoutMarker(p)
 	} else if err == nil {
 		r, refused, err := f.sendWitness(ctx, p)
 		v = f.judge(p, true, r, refused, err)

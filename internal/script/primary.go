@@ -33,6 +33,7 @@ type primaryState struct {
 	replaced    atomic.Bool
 
 	choice     markerChoice
+	firstEpoch atomic.Pointer[string] // see noteEpoch
 	sighting   atomic.Pointer[sighting]
 	memory     atomic.Pointer[memoryReading]
 	witnessing atomic.Int32 // the batches in flight that have a witness; see Confirmer.current

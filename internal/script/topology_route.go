@@ -37,7 +37,7 @@ func (t *Topology) verifyRoute(to processor, marker string, keys []string) (err 
 		return errProxy
 	case t.cluster == nil && t.UsesSlots():
 		return errClusterNode
-	case t.pipelines.Load() == pipelinesUnsafe:
+	case t.hooks.Load() == pipelinesUnsafe:
 		return errPipelineHook
 	case err != nil:
 		return err

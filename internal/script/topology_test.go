@@ -61,7 +61,7 @@ func TestAFlushDuringAProbeIsNotTakenForAProxy(t *testing.T) {
 			rdb := server.Client(t)
 			rdb.AddHook(flushAt(server, &after))
 			s := NewSender(rdb, program)
-			s.Topology.pipelines.Store(pipelinesSafe)
+			s.Topology.hooks.Store(pipelinesSafe)
 			t.Cleanup(s.Close)
 			for _, want := range []bool{false, true} {
 				s.Topology.AwaitProbe(t.Context(), nil, []string{"a", "b"})

@@ -22,12 +22,15 @@ var (
 	memoryPart string
 	//go:embed witness/witness.lua
 	mainPart string
+	//go:embed witness/check.lua
+	checkFile string
 	//go:embed witness/receipt.lua
 	receiptPart string
 )
 
 var (
 	witnessScript = New("server.identify", infoPart+recoveryPart+evidencePart+epochPart+memoryPart+mainPart)
+	checkScript   = New("server.check", checkFile)
 	receiptScript = New("server.receipt", infoPart+receiptPart)
 
 	// witnessSource is what follows a batch, with EVAL. With EVALSHA, a NOSCRIPT would leave a
@@ -37,7 +40,7 @@ var (
 )
 
 // WitnessScripts returns the scripts that the Program must contain for a [Confirmer].
-func WitnessScripts() []*Script { return []*Script{witnessScript, receiptScript} }
+func WitnessScripts() []*Script { return []*Script{checkScript, witnessScript, receiptScript} }
 
 // A Witness is one execution of witness.lua. The recovery delay, the grace period, the
 // refusal of locks that would be evicted and the failover watch all rely on its reading.
@@ -47,7 +50,8 @@ type Witness struct {
 	role      witnessRole
 	request   witnessRequest
 	sent      time.Time
-	churn     uint32 // before it was sent; see Confirmer.churn
+	route     string // the key by which its command is routed
+	churn     churn  // before it was sent
 }
 
 // A witnessRequest is the argument of witness.lua.
@@ -62,6 +66,7 @@ type witnessRequest struct {
 	known   string // the marker's field "epoch" as the client last saw it, or empty
 	old     bool   // that marker may have expired, or is another key
 	holds   bool   // the client relies on a hold, which may be on this server
+	doubts  bool   // report another server instead of starting a grace period; see grace_proxy.go
 	receipt string // see receipt.go
 	fix     bool   // keep the grace period from ending early
 }
@@ -70,9 +75,9 @@ type witnessRequest struct {
 // milliseconds, and booleans are 0 or 1.
 func (r *witnessRequest) String() string {
 	bit := map[bool]int{true: 1}
-	return fmt.Sprintf("acks=%d,delay=%d,grace=%d,memory=%d,life=%d,token=%s,name=%s,known=%s,old=%d,holds=%d,receipt=%s,fix=%d",
+	return fmt.Sprintf("acks=%d,delay=%d,grace=%d,memory=%d,life=%d,token=%s,name=%s,known=%s,old=%d,holds=%d,doubts=%d,receipt=%s,fix=%d",
 		r.acks, Milliseconds(r.delay), Milliseconds(r.grace), bit[r.memory], Milliseconds(MarkerLife),
-		r.token, r.name, r.known, bit[r.old], bit[r.holds], r.receipt, bit[r.fix])
+		r.token, r.name, r.known, bit[r.old], bit[r.holds], bit[r.doubts], r.receipt, bit[r.fix])
 }
 
 // A witnessRole selects what a witness does with the key of its primary.
@@ -85,7 +90,7 @@ const (
 )
 
 func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
-	w := &Witness{confirmer: f, server: p, role: role, sent: time.Now()}
+	w := &Witness{confirmer: f, server: p, role: role, route: p.marker, sent: time.Now()}
 	r := &w.request
 	r.memory = p.memory.Load().isDue()
 	if role == confirms {
@@ -94,7 +99,7 @@ func (f *Confirmer) newWitness(p *primary, role witnessRole) *Witness {
 	if role != identifies && f.Grace > 0 {
 		w.churn = f.churn(p)
 		r.grace, r.token, r.name, r.receipt = f.Grace, f.token, rand.Text()[:8], f.receiptFor(p.marker)
-		f.addEvidence(r, p)
+		f.addEvidence(w)
 	}
 	return w
 }
@@ -122,6 +127,7 @@ type reading struct {
 	age      time.Duration // of the recovery marker; negative if it cannot start
 	epoch    string        // empty without an epoch marker
 	grace    time.Duration // what is left of it
+	doubts   bool          // see grace_proxy.go
 	// predecessor and awaitsReceipt describe a grace period that began with the epoch.
 	predecessor   string
 	awaitsReceipt bool
@@ -149,7 +155,7 @@ func parseReading(reply Reply) (r reading, err error) {
 		id: text(1), promoted: number(2) == 1,
 		at: time.UnixMicro(number(3)), age: time.Duration(number(4)) * time.Millisecond,
 		epoch: text(5), grace: time.Duration(number(6)) * time.Millisecond,
-		predecessor: text(7), awaitsReceipt: number(8) == 1,
+		doubts: number(6) < 0, predecessor: text(7), awaitsReceipt: number(8) == 1,
 	}
 	if valid {
 		r.memory, valid = parseMemory(reply.Values[9])
@@ -171,7 +177,7 @@ func replyOf(c *command) Reply {
 // record stores what the reply to w shows about the server. It returns that, and which new
 // owners of the batch before w the server refuses, apart from a recovery delay.
 func (w *Witness) record(reply Reply) (r reading, refused refusal, err error) {
-	if r, err = parseReading(reply); err != nil {
+	if r, err = parseReading(reply); err != nil || r.doubts {
 		return r, refused, err
 	}
 	p := w.server
@@ -210,15 +216,20 @@ type Identity struct {
 	// Version changes if the server may have lost locks without changing its ID: in a flush,
 	// or by evicting keys while locks are in danger.
 	Version string
+	// Intact means that it has an epoch marker, and has evicted nothing.
+	Intact bool
 }
 
 // Identify records the reply to w.Op(), and returns what it shows.
 func (w *Witness) Identify(reply Reply) Identity {
 	r, _, err := w.record(reply)
-	if w.role != identifies && err == nil && r.epoch == "" {
-		w.server.doWithoutMarker()
+	if r.doubts {
+		go w.resolveDoubt() // ends with the Redis client's own timeouts
+	} else if w.role != identifies && err == nil && r.epoch == "" {
+		w.confirmer.doWithoutMarker(w.server)
 	}
 	version := epochName(r.epoch)
 	version += w.server.memory.Load().version()
-	return Identity{ID: r.id, Promoted: r.promoted, Version: version}
+	m := w.server.memory.Load()
+	return Identity{ID: r.id, Promoted: r.promoted, Version: version, Intact: r.epoch != "" && (m == nil || m.evicted == 0)}
 }

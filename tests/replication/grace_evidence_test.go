@@ -19,25 +19,35 @@ import (
 // These events lose no lock, and must pause neither the clients in use nor a new one.
 func TestHarmlessEventsStartNoGracePeriod(t *testing.T) {
 	t.Parallel()
-	for name, event := range map[string]func(z *fixture.Env){
-		"the marker expires": func(z *fixture.Env) {
+	for name, event := range map[string]func(z *fixture.Env, clients []*holdfast.Client){
+		"the marker expires": func(z *fixture.Env, _ []*holdfast.Client) {
 			time.Sleep(2*time.Minute + time.Second)
 			if z.Exists(fixture.EpochKey) {
 				z.Error("got a marker after two minutes, want none")
 			}
 		},
-		"connections and scripts are lost": func(z *fixture.Env) {
+		"the marker expires while the clients are suspended": func(z *fixture.Env, _ []*holdfast.Client) { z.Exec("DEL", fixture.EpochKey) },
+		"it does so after a flush of another database": func(z *fixture.Env, clients []*holdfast.Client) {
+			z.WantError("FLUSHDB", z.Dial(z.Server.Addr(), func(o *redis.Options) { o.DB = 1 }).FlushDB(z.Ctx()).Err(), nil)
+			time.Sleep(40 * time.Second)
+			z.Exec("PEXPIRE", fixture.EpochKey, time.Second.Milliseconds())
+			for _, c := range clients {
+				wantNoGrace(z, c)
+			}
+			z.Exec("DEL", fixture.EpochKey)
+		},
+		"connections and scripts are lost": func(z *fixture.Env, _ []*holdfast.Client) {
 			z.Exec("CLIENT", "KILL", "TYPE", "normal")
 			z.Exec("SCRIPT", "FLUSH")
 		},
-		"the replication ID changes, as with a first replica": func(z *fixture.Env) { z.Exec("DEBUG", "CHANGE-REPL-ID") },
-		"a full cache evicts the marker": func(z *fixture.Env) {
+		"the replication ID changes, as with a first replica": func(z *fixture.Env, _ []*holdfast.Client) { z.Exec("DEBUG", "CHANGE-REPL-ID") },
+		"a full cache evicts the marker": func(z *fixture.Env, _ []*holdfast.Client) {
 			z.Exec("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 			z.Exec("CONFIG", "SET", "maxmemory", 1)
 			redistest.AwaitServer(z.T, "the marker is evicted", func() bool { return !z.Exists(fixture.EpochKey) })
 			z.Exec("CONFIG", "SET", "maxmemory", 0)
 		},
-		"the TTL grows, as if the clock jumped back": func(z *fixture.Env) {
+		"the TTL grows, as if the clock jumped back": func(z *fixture.Env, _ []*holdfast.Client) {
 			z.Exec("PEXPIRE", fixture.EpochKey, time.Hour.Milliseconds())
 		},
 	} {
@@ -50,7 +60,7 @@ func TestHarmlessEventsStartNoGracePeriod(t *testing.T) {
 					wantNoGrace(z, c)
 				}
 			}
-			event(z)
+			event(z, clients)
 			for _, c := range append(clients, z.DirectClient()) {
 				wantNoGrace(z, c)
 			}
@@ -143,7 +153,7 @@ func TestLocksWorkWhereTheGracePeriodIsInactive(t *testing.T) {
 	}
 }
 
-// The check makes each acquire a pipeline, which such a hook may not see. A client must still use
+// The check can make an acquire a pipeline, which such a hook may not see. A client must still use
 // one key for a lock, and be protected.
 func TestAHookThatPrefixesKeysKeepsOneKeyAndTheGracePeriod(t *testing.T) {
 	t.Parallel()
@@ -193,19 +203,19 @@ func TestALockTakesTwoRoundTripsAndFewWitnesses(t *testing.T) {
 		}))
 		lock := z.NewClient(rdb).RLock("orders")
 		h := z.MustLock(lock)
-		if got := trips.Load(); got != 3 {
-			t.Errorf("the first acquire: got %d round trips, want 3", got)
+		if got := trips.Load(); got != 1 {
+			t.Errorf("the first acquire: got %d round trips, want 1", got)
 		}
 		z.MustUnlock(h)
 		time.Sleep(time.Second)
 		trips.Store(0)
-		before := z.CommandCount("eval")
+		before := z.CommandCount("info")
 		for range 50 {
 			z.WantError("Do", lock.Do(z.Ctx(), func(context.Context) error { return nil }), nil)
 			time.Sleep(40 * time.Millisecond)
 		}
-		if got, witnesses := trips.Load(), z.CommandCount("eval")-before; got > 101 || witnesses > 5 {
-			t.Errorf("50 locks in 2s: got %d round trips and %d witnesses, want 100 and 4", got, witnesses)
+		if got, witnesses := trips.Load(), z.CommandCount("info")-before; got > 101 || witnesses > 10 {
+			t.Errorf("50 locks in 2s: got %d round trips and %d INFO, want 100 and two for each of 4 witnesses", got, witnesses)
 		}
 	})
 }
@@ -236,7 +246,7 @@ func TestAHoldersAcquireStartsAGracePeriodAfterASlowRestart(t *testing.T) {
 		rdb := s.Dial(s.Proxy.Addr())
 		var loading atomic.Bool
 		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
-			if !loading.Load() || len(cmds) > 1 || cmds[0].Name() != "evalsha" { // an acquire is a pipeline
+			if !loading.Load() || !strings.Contains(cmds[0].String(), "server.identify") { // an acquire has server.check
 				return send()
 			}
 			cmds[0].SetErr(io.EOF)

@@ -51,7 +51,8 @@ local function updatePeriod(marker, epoch, request)
 end
 
 -- Updates the marker. Returns its field "epoch", what is left of the grace period in ms, and the
--- results of updatePeriod. Returns nothing if the server cannot be identified.
+-- results of updatePeriod. Returns nothing if the server cannot be identified, and an empty field
+-- and -1 if the client should first look for a proxy.
 local function updateEpoch(marker, request, replication)
   local life = tonumber(request.life)
   local stored, storedTTL = redis.call('HGET', marker, 'epoch'), redis.call('PTTL', marker)
@@ -62,7 +63,9 @@ local function updateEpoch(marker, request, replication)
   if not epoch or epoch.id ~= shortID(replication, 'master_replid') or known and known.name ~= epoch.name or storedTTL < life then
     local server = describeServer(replication)
     if not server then return end
-    epoch, lost, period = currentEpoch(server, epoch, known, request)
+    local marked = epoch
+    epoch, lost, period = currentEpoch(server, marked, known, request)
+    if lost and epoch.pause == '0' and request.doubts == '1' and mayBeOtherShard(server, marked, known) then return '', -1 end
   end
 
   if epoch.ttl < life then epoch.ttl = 2 * life end

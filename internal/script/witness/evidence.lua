@@ -45,3 +45,9 @@ local function clientShowsLoss(server, known, current, request)
   local restarted = known.run ~= server.run and (request.holds == '1' or server.uptime < tonumber(request.life))
   return hasReplaced(server, known) and (request.old == '0' or restarted)
 end
+
+-- Reports whether the only sign of a loss is that the client knew an unrelated server; see
+-- grace_proxy.go.
+local function mayBeOtherShard(server, marked, known)
+  return not (marked and hasReplaced(server, marked)) and known.run ~= server.run and known.id ~= server.previousID
+end
