@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -342,36 +341,48 @@ func TestAProbeWithinOneHashTagDoesNotApplyToAnother(t *testing.T) {
 	})
 }
 
-// A marker would be on one shard, and a frozen shard would then delay the locks on the others.
-func TestAFirstAcquireWritesNoMarkerThroughTwemproxy(t *testing.T) {
+// Each shard gets a marker of its own until the client has found the proxy. That is no failover, and
+// afterward no lock depends on another shard.
+func TestTheShardsBehindAProxyStartNoGracePeriod(t *testing.T) {
 	t.Parallel()
-	z, shard := &fixture.Env{T: t}, redistest.Start(t)
-	rdb := redistest.NewTwemproxyClient(redistest.StartTwemproxy(t, "{}", shard))
-	defer rdb.Close()
-	z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders")))
-	if shard.Do(z.Ctx(), "EXISTS", fixture.EpochKey).Val() != int64(0) {
-		t.Error("got an epoch marker, want none")
+	for name, proxy := range map[string]redistest.ShardProxy{"with HELLO": {}, "without HELLO": {Unknown: []string{"HELLO"}}} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.NewSharded(t, proxy)
+			for range 2 {
+				client := z.Connect()
+				for _, name := range fixture.NumberedNames("order:%d", 10) {
+					start := time.Now()
+					z.MustUnlock(z.MustLock(client.RLock(name), fixture.SingleAttempt))
+					z.WantWithin(0, name, start)
+					time.Sleep(300 * time.Millisecond)
+				}
+				for _, shard := range z.Servers {
+					z.ExecOn(shard, "DEL", fixture.EpochKey)
+				}
+				z.MustUnlock(z.MustLock(client.RLock("order:0")))
+				for _, shard := range z.Servers {
+					if shard.Do(z.Ctx(), "EXISTS", fixture.EpochKey).Val() != int64(0) {
+						t.Error("got a new epoch marker, want none behind a known proxy")
+					}
+				}
+			}
+		})
 	}
 }
 
-// The first call did not reach the proxy, and so learned nothing from its HELLO.
-func TestAnAcquireAfterAnOutageWritesNoMarkerThroughAProxy(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		proxy := redistest.ShardProxy{Servers: []*redistest.Server{z.Server}, Unknown: []string{"HELLO"}}
-		rdb := z.Dial(proxy.Start(z.T))
-		recovers := time.Now().Add(time.Second)
-		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
-			if time.Now().After(recovers) {
-				return send()
-			}
-			for _, c := range cmds {
-				c.SetErr(io.EOF)
-			}
-			return io.EOF
-		}))
-		z.MustUnlock(z.MustLock(z.NewClient(rdb, fixture.WithoutClientInfo).RLock("orders")))
-		if z.Exists(fixture.EpochKey) {
-			z.Error("got an epoch marker, want none")
+// The endpoint has only one server at a time, and keeps the client's connections open.
+func TestAProxyThatChangesMastersStartsAGracePeriod(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		var master atomic.Int64
+		z := fixture.NewSharded(t, fixture.ByKey(func(string) int { return int(master.Load()) }))
+		lock := z.Connect().RLock("orders")
+		z.MustUnlock(z.MustLock(lock))
+		master.Store(1)
+		start := time.Now()
+		z.MustUnlock(z.MustLock(lock))
+		if took := time.Since(start); took < fixture.Grace-time.Second {
+			t.Errorf("acquired after %v, want a grace period", took)
 		}
 	})
 }

@@ -26,6 +26,10 @@ func TestHarmlessEventsStartNoGracePeriod(t *testing.T) {
 				z.Error("got a marker after two minutes, want none")
 			}
 		},
+		"a flush lies long before": func(z *fixture.Env, _ []*holdfast.Client) {
+			time.Sleep(time.Minute)
+			z.Exec("FLUSHALL")
+		},
 		"the marker expires while the clients are suspended": func(z *fixture.Env, _ []*holdfast.Client) { z.Exec("DEL", fixture.EpochKey) },
 		"it does so after a flush of another database": func(z *fixture.Env, clients []*holdfast.Client) {
 			z.WantError("FLUSHDB", z.Dial(z.Server.Addr(), func(o *redis.Options) { o.DB = 1 }).FlushDB(z.Ctx()).Err(), nil)
@@ -246,7 +250,7 @@ func TestAHoldersAcquireStartsAGracePeriodAfterASlowRestart(t *testing.T) {
 		rdb := s.Dial(s.Proxy.Addr())
 		var loading atomic.Bool
 		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
-			if !loading.Load() || !strings.Contains(cmds[0].String(), "server.identify") { // an acquire has server.check
+			if !loading.Load() || cmds[0].Name() != "evalsha" || strings.Contains(cmds[0].String(), "server.check") {
 				return send()
 			}
 			cmds[0].SetErr(io.EOF)

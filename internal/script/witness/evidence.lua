@@ -33,13 +33,17 @@ local function hasReplaced(server, epoch)
   return not isSameMaster(server, epoch) and (not server.imported or epoch.run == server.run or epoch.id == server.previousID)
 end
 
--- Reports whether it shows a loss that a client knew an earlier epoch than the current one.
+-- Reports whether locks may have been lost, given that a client knew an earlier epoch than the
+-- current one. A marker that has merely expired or been evicted is no sign of that.
 local function clientShowsLoss(server, known, current, request)
   if isSameMaster(server, known) then
-    -- Without a flush, the marker has merely expired or been evicted. Tests flush the database
-    -- between cases, and its only user knows that this lost no lock.
+    if request.old == '1' then return false end
     local flushed = current.flushes ~= known.flushes or not server.countsCalls
-    return flushed and request.old == '0' and not (request.holds == '0' and known.user == request.token)
+    -- Tests flush the database between cases, and its only user knows that this lost no lock.
+    if request.holds == '0' then return flushed and known.user ~= request.token end
+    -- A holder keeps the marker from expiring. Unless that was evicted, it has been deleted, or
+    -- the holder was suspended for longer than its locks may have lasted.
+    return flushed or number(info('stats'), 'evicted_keys') == 0
   end
   -- The uptime includes loading, so it cannot show a holder that a restart is over.
   local restarted = known.run ~= server.run and (request.holds == '1' or server.uptime < tonumber(request.life))
