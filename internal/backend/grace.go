@@ -15,4 +15,3 @@ func (b *Backend) AwaitGrace(ctx context.Context, err error) bool {
 	grace := script.GraceOf(err)
 	return grace != nil && outlasts(ctx, grace.Until) && b.Sleep(ctx, max(time.Until(grace.Until), 0), b.Closed)
 }
-

@@ -2,6 +2,7 @@ package script
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,7 +13,7 @@ import (
 // This file sends the check that follows each batch of acquires; grace.go says why. The check
 // shares their round trip in one of three forms:
 //
-//   - It is the last operation of their script call, if they have only one. That needs no
+//   - It follows them within their script call, if they have only one. That needs no
 //     pipeline, and so nothing has to be known about hooks first. A cluster does not allow it,
 //     because the marker is in another slot.
 //   - It is a script call of its own, in the same pipeline.
@@ -59,10 +60,6 @@ func (k *check) isSameServer() bool {
 	return k.seen != nil && k.seen.churn == f.churn(p) && (f.topology.nodes == nil || f.topology.routesTo(p.node, p.marker))
 }
 
-func (k *check) item(keys ...string) item {
-	return item{op: &Op{Script: checkScript, Keys: keys, Args: []any{k}}, reply: new(Reply)}
-}
-
 // processChecked builds commands, and sends them with a check of p. It leaves a verdict on them
 // unless they can be trusted.
 func (f *Confirmer) processChecked(ctx context.Context, p *primary, commands []*command, isNearby func() bool) {
@@ -92,17 +89,18 @@ func (f *Confirmer) processChecked(ctx context.Context, p *primary, commands []*
 	}
 }
 
-// processInOneCall sends c with k as its last operation, and returns the verdict. done is false if
+// processInOneCall sends c together with k, and returns the verdict. done is false if
 // the server has executed nothing, because it does not accept both keys in one call.
 func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) (v verdict, done bool) {
-	last := k.item(k.server.marker, k.route)
-	c.buildScript(ctx, f.program, append(slices.Clip(c.items), last))
+	c.buildScript(ctx, f.program, k)
 	process(ctx, k.server.to, c)
 	switch err := c.Err(); {
-	case err == nil:
-		f.sharingWorks.Store(true)
-		*last.reply = c.cutLastReply()
-		return f.judgeCheck(ctx, k, *last.reply, []*command{c}), true
+	case wasExecuted(c):
+		if !f.sharingWorks.Load() {
+			f.sharingWorks.Store(true)
+		}
+		return f.judgeCheck(ctx, k, c.cutCheckReply(), []*command{c}), true
+	case err == nil, errors.Is(err, redis.Nil): // the acquires were skipped
 	case redis.HasErrorPrefix(err, "NOPERM"):
 		c.rebuild(ctx, f.program)
 		if process(ctx, k.server.to, c); wasExecuted(c) { // so it was the marker's key
@@ -120,19 +118,14 @@ func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) 
 	return v, true
 }
 
-// cutLastReply removes the reply to the last operation from that of a list, and returns it.
-func (c *command) cutLastReply() Reply {
-	replies, _ := c.Val().([]any)
-	switch n := len(replies) - 1; {
-	case n != len(splitRuns(c.items)):
-		c.SetVal(nil) // which is no valid reply to the others either
-		return parseReply(replies)
-	case n == 1:
-		c.SetVal(replies[0])
-	default:
-		c.SetVal(replies[:n])
+// cutCheckReply removes the reply to a check from that of the call which it has shared, and returns
+// it. dispatch.lua describes the format.
+func (c *command) cutCheckReply() Reply {
+	if values, _ := c.Val().([]any); len(values) == 3 && values[0] == "checked" {
+		c.SetVal(values[1])
+		return parseReply(values[2])
 	}
-	return parseReply(replies[len(replies)-1])
+	return parseReply(int64(0))
 }
 
 // processWithSeparateCheck sends commands, and then k as a command of its own, which is an HGET if
@@ -144,7 +137,7 @@ func (f *Confirmer) processWithSeparateCheck(ctx context.Context, k *check, comm
 		c.last.value = "epoch"
 		c.Cmd = redis.NewCmd(ctx, "hget", p.marker, &c.last)
 	} else {
-		c.items = []item{k.item(p.marker)}
+		c.items = []item{{op: &Op{Script: checkScript, Keys: []string{p.marker}, Args: []any{k}}}}
 		c.build(ctx, f.program)
 	}
 	if all := append(commands, c); t.pipelines(all) {

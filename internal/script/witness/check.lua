@@ -5,11 +5,8 @@
 --          the last key
 -- ARGV[1]  "=" and the marker's field "epoch", if the client's latest witness still describes the
 --          server; otherwise the request of a new witness
--- Reply    {1, 0} if the field is unchanged, {1, 1} if the client has to send a witness by itself,
---          or the reply of witness.lua
+-- Reply    {1, 0} if the field is unchanged, {1, 1} if not, or the reply of witness.lua
 if string.byte(ARGV[1]) == 61 then
   return {1, redis.call('HGET', KEYS[1], 'epoch') == string.sub(ARGV[1], 2) and 0 or 1}
 end
-local reply = run('server.identify', KEYS, K, ARGV, A)
--- This error would say that the whole call has written nothing, but a replica may be writable.
-return reply.err and string.find(reply.err, 'READONLY ', 1, true) and {1, 1} or reply
+return run('server.identify', KEYS, K, ARGV, A)
