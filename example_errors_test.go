@@ -110,7 +110,7 @@ func ExampleFindingKind() {
 		case holdfast.FindingUnavailable:
 			fmt.Println("Redis is down; locks will wait for it")
 		case holdfast.FindingEviction:
-			fmt.Println("a held lock may be lost:", finding.Err)
+			fmt.Println("Redis needs more memory:", finding.Err)
 		case holdfast.FindingServer, holdfast.FindingRights, holdfast.FindingRefused:
 			fmt.Println("cannot start:", finding.Err)
 		}

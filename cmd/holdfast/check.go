@@ -23,9 +23,9 @@ func checkCommand(o *options) *cobra.Command {
 		Use: "check", Short: "Check a Redis server's version, configuration and permissions",
 		Long: `Check a Redis server's version, role and eviction policy, and the ACL
 permissions that this user needs for a lock type. Prints one problem per line.
-Warns if the address leads to several servers, if the sentinels or the cluster
-know a replica that is not replicating, or if the failover grace period is
-inactive or in progress.
+Warns if the policy can evict locks, if the address leads to several servers, if
+the sentinels or the cluster know a replica that is not replicating, or if the
+failover grace period is inactive or in progress.
 
 With --recovery-delay or --replica-acks, it also verifies what they require, and
 starts the delay that follows first use. Pass the same values and --prefix as

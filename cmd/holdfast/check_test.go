@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -8,11 +9,19 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+func TestCheckOnlyWarnsAboutAnEvictionPolicy(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru")
+	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "check")
+	want(t, "check", status, cli.ExitOK, stderr, "maxmemory-policy is volatile-lru", "locks work, with 1 warning")
+}
+
 func TestCheckPrintsOneLinePerProblemAndFails(t *testing.T) {
 	t.Parallel()
-	s := redistest.Start(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
+	s := redistest.Start(t)
+	mustDo(t, s, "REPLICAOF 127.0.0.1 "+strconv.Itoa(redistest.Start(t).Port))
 	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "check")
-	want(t, "check", status, cli.ExitFailure, out+stderr, "allkeys-lru")
+	want(t, "check", status, cli.ExitFailure, out+stderr, "server: ", "replica")
 	if strings.Count(out, "\n") != 1 || stderr != "" {
 		t.Errorf("got %q and %q, want one line of output", out, stderr)
 	}

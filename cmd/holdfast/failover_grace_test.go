@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -69,7 +70,7 @@ func TestTheGracePeriodIsNotABusyLock(t *testing.T) {
 	}
 }
 
-func TestRunRefusesALockThatRedisWouldEvict(t *testing.T) {
+func TestRunAndCheckFailWhileRedisWouldEvictALock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t, "--maxmemory-policy", "volatile-ttl")
 	ctx, rdb := t.Context(), s.Client(t)
@@ -79,8 +80,15 @@ func TestRunRefusesALockThatRedisWouldEvict(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustDo(t, s, "CONFIG SET maxmemory "+strconv.Itoa(used+2<<20))
-	status, _, stderr := runLine(t, s.Addr(), "run a -E 0 -- true")
+	proxy := faultproxy.New(t, s.Addr(), 1)
+	proxy.Decide(func(faultproxy.Command) faultproxy.Decision { // Redis evicts the page before each command
+		rdb.Eval(ctx, "redis.call('SETRANGE', 'page', 3e6, 'x') return redis.call('EXPIRE', 'page', 2)", nil)
+		return faultproxy.Pass
+	})
+	status, _, stderr := runLine(t, proxy.Addr(), "run a -E 0 -- true")
 	want(t, "run", status, cli.ExitFailure, stderr, "volatile-ttl would evict the lock")
+	status, out, _ := runLine(t, proxy.Addr(), "check")
+	want(t, "check", status, cli.ExitFailure, out, "eviction: ", "volatile-ttl would evict the lock")
 }
 
 func TestCheckReportsAGracePeriodOnce(t *testing.T) {

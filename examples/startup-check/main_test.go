@@ -19,7 +19,8 @@ func TestAMisconfigurationPreventsStartupButAnOutageDoesNot(t *testing.T) {
 	}{
 		"a healthy server": {},
 		"an outage":        {down: true},
-		"eviction":         {server: []string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"}, want: holdfast.FindingEviction},
+		"free memory":      {server: []string{"--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru"}},
+		"no free memory":   {server: []string{"--maxmemory", "100kb"}, want: holdfast.FindingRefused},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			server := redistest.Start(t, c.server...)

@@ -205,7 +205,7 @@ func (f *Confirmer) current(p *primary) *sighting {
 	if p.witnessing.Load() > 0 {
 		life = maxWitnessLife
 	}
-	if time.Since(s.sent) >= life || s.churn != f.churn(p) {
+	if time.Since(s.sent) >= life || s.churn != f.churn(p) || p.memory.Load().needsSecondReading() {
 		return nil
 	}
 	return s

@@ -182,7 +182,7 @@ func (w *Witness) record(reply Reply) (r reading, refused refusal, err error) {
 	}
 	p := w.server
 	if w.request.memory {
-		w.confirmer.recordMemory(p, r.memory, w.sent)
+		w.confirmer.recordMemory(p, r.memory, r.id, w.sent)
 	}
 	if w.role != identifies {
 		p.checked.Store(sinceEpoch(w.sent))
@@ -213,10 +213,9 @@ func (f *Confirmer) Witness(key string, hasHolds bool) *Witness {
 type Identity struct {
 	ID       string // the replication ID
 	Promoted bool   // the server has been a replica
-	// Version changes if the server may have lost locks without changing its ID: in a flush,
-	// or by evicting keys while locks are in danger.
+	// Version changes if the server may have lost locks without changing its ID, as in a flush.
 	Version string
-	// Intact means that it has an epoch marker, and has evicted nothing.
+	// Intact means that it has an epoch marker. Evictions have their own verification.
 	Intact bool
 }
 
@@ -229,7 +228,5 @@ func (w *Witness) Identify(reply Reply) Identity {
 		w.confirmer.doWithoutMarker(w.server)
 	}
 	version := epochName(r.epoch)
-	version += w.server.memory.Load().version()
-	m := w.server.memory.Load()
-	return Identity{ID: r.id, Promoted: r.promoted, Version: version, Intact: r.epoch != "" && (m == nil || m.evicted == 0)}
+	return Identity{ID: r.id, Promoted: r.promoted, Version: version, Intact: r.epoch != ""}
 }

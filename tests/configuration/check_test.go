@@ -31,7 +31,7 @@ func runCheck(z *fixture.Env, rdb redis.UniversalClient) (findings holdfast.Find
 }
 
 // Each finding has a kind and names its server, and Check's error wraps its error. A
-// healthy server has no findings, and a server with two problems has both.
+// healthy server has no findings.
 func TestCheckReportsTheKindAndServerOfEachFinding(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -45,11 +45,11 @@ func TestCheckReportsTheKindAndServerOfEachFinding(t *testing.T) {
 			[]holdfast.FindingKind{holdfast.FindingServer}},
 		{"a missing password", func(z *fixture.Env) { z.Exec("CONFIG", "SET", "requirepass", "secret") }, []holdfast.FindingKind{holdfast.FindingRights}},
 		{"out of memory", func(z *fixture.Env) { z.Exec("CONFIG", "SET", "maxmemory", "100kb") }, []holdfast.FindingKind{holdfast.FindingRefused}},
-		{"eviction, and no permission to publish", func(z *fixture.Env) {
+		{"an eviction policy, and no permission to publish", func(z *fixture.Env) {
 			z.Exec("CONFIG", "SET", "maxmemory", "100mb")
 			z.Exec("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 			z.Exec("ACL", "SETUSER", "default", "-publish")
-		}, []holdfast.FindingKind{holdfast.FindingEviction, holdfast.FindingRights}},
+		}, []holdfast.FindingKind{holdfast.FindingRights}},
 	} {
 		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			z := &fixture.Env{T: t, Server: redistest.Start(t)}
@@ -103,7 +103,7 @@ func TestCheckReportsAnUnusableServerOnce(t *testing.T) {
 	}
 }
 
-func TestCheckNamesTheClusterNodeThatEvictsKeys(t *testing.T) {
+func TestCheckNamesTheClusterNodeThatCanEvictKeys(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 3, 0)
 	z := &fixture.Env{T: t}
@@ -113,9 +113,10 @@ func TestCheckNamesTheClusterNodeThatEvictsKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	findings, _, err := runCheck(z, cluster.Client(t))
-	if len(findings) != 1 || findings[0].Kind != holdfast.FindingEviction || findings[0].Server != evicting.Addr() {
-		t.Errorf("got %v, want eviction only on %s", err, evicting.Addr())
+	_, logged, err := runCheck(z, cluster.Client(t))
+	z.WantError("Check", err, nil)
+	if strings.Count(logged, "\n") != 1 || !strings.Contains(logged, "kind=eviction server="+evicting.Addr()) {
+		t.Errorf("got the log %q, want a warning about eviction only on %s", logged, evicting.Addr())
 	}
 }
 

@@ -35,11 +35,10 @@ func TestCheckNamesEachProblemAndLeavesNoKeys(t *testing.T) {
 		{"no renewal", func(z *fixture.Env) { changeACL(z, "-hexists") }, []string{"renew"}},
 		{"no force-unlock", func(z *fixture.Env) { changeACL(z, "-hlen") }, []string{"force-unlock"}},
 		{"no leases", func(z *fixture.Env) { changeACL(z, "-pexpire") }, []string{"acquire"}},
-		{"eviction", func(z *fixture.Env) {
+		{"an eviction policy", func(z *fixture.Env) {
 			z.Exec("CONFIG", "SET", "maxmemory", "100mb")
 			z.Exec("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
-		},
-			[]string{"maxmemory-policy", "volatile-lru", "noeviction"}},
+		}, nil},
 		{"a replica", func(z *fixture.Env) { z.Exec("REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.Start(z).Port)) },
 			[]string{"replica"}},
 		{"too little memory", func(z *fixture.Env) { z.Exec("CONFIG", "SET", "maxmemory", "100kb") }, []string{"OOM"}},

@@ -2,10 +2,12 @@ package serverfaults
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,14 +36,47 @@ func limitMemory(z *fixture.Env, policy string) {
 	z.Exec("CONFIG", "SET", "maxmemory", used+used/25)
 }
 
-func awaitAverageTTL(z *fixture.Env) {
+// evict writes pages until the server has evicted a key. Under volatile-ttl, that is no lock.
+func evict(z *fixture.Env) {
 	z.Helper()
-	redistest.AwaitServer(z.T, "Redis has estimated the TTLs", func() bool {
-		return !strings.Contains(z.RDB.Info(z.Ctx(), "keyspace").Val(), "avg_ttl=0")
-	})
+	count := func() string {
+		return z.RDB.InfoMap(z.Ctx(), "stats").Item("Stats", "evicted_keys")
+	}
+	z.Exec("CONFIG", "SET", "maxmemory-samples", 64)
+	for before := count(); count() == before; {
+		z.Exec("SET", "page:"+rand.Text(), strings.Repeat("x", 50_000), "EX", 15)
+	}
 }
 
-func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
+// stopEvicting deletes the pages, which leaves the memory nearly full.
+func stopEvicting(z *fixture.Env) {
+	z.Helper()
+	z.Exec("EVAL", "for _, key in ipairs(redis.call('KEYS', 'page:*')) do redis.call('DEL', key) end return 1", 0)
+}
+
+// whileEvicting calls f while the server evicts keys ten times a second.
+func whileEvicting(z *fixture.Env, f func()) {
+	z.Helper()
+	evict(z)
+	stop := make(chan struct{})
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for {
+			select {
+			case <-stop:
+				return
+			case <-time.After(100 * time.Millisecond):
+				evict(z)
+			}
+		}
+	})
+	defer writer.Wait()
+	defer close(stop)
+	f()
+}
+
+// The client is new, so it needs two readings to know that the server is evicting.
+func TestOnlyAServerWithLittleElseToEvictRefusesLocks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		policy              string
@@ -49,50 +84,81 @@ func TestOnlyAServerThatIsAboutToEvictLocksRefusesThem(t *testing.T) {
 		refuses             bool
 	}{
 		{"volatile-lru", 3000, 100, true},
-		{"volatile-lru", 1, 20, true},
-		{"volatile-ttl", 0, 3000, true},
+		{"volatile-lru", 1, 50, true},
+		{"volatile-ttl", 0, 3000, false},
 		{"volatile-lru", 1, 500, false},
 		{"volatile-lru", 100, 3000, false},
-		{"volatile-lru", 0, 50, false},
 		{"allkeys-lru", 300, 0, false},
-		{"noeviction", 3000, 0, false},
 	} {
 		redistest.RunVirtual(t, fmt.Sprint(c.policy, "/", c.permanent, "/", c.expiring), func(t *testing.T) {
 			z := fixture.New(t)
 			fillMemory(z, c.policy, c.permanent, c.expiring)
-			if c.expiring > 0 {
-				awaitAverageTTL(z)
+			whileEvicting(z, func() {
+				start := time.Now()
+				h, err := z.Lock.Lock(z.Ctx(), fixture.SingleAttempt)
+				if c.refuses {
+					z.WantRefusal("Lock", err, "OOM", c.policy, "noeviction")
+				} else if z.WantError("Lock", err, nil); err == nil {
+					z.WantWithin(100*time.Millisecond, "Lock", start)
+					_ = h.Unlock(z.Ctx()) // the server may have evicted it all the same
+				}
+			})
+		})
+	}
+}
+
+func TestANearlyFullServerThatHasEvictedNothingGrantsLocksImmediately(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		fillMemory(z, "volatile-lru", 3000, 0)
+		start := time.Now()
+		z.MustUnlock(z.MustLock(z.Lock, fixture.SingleAttempt))
+		z.WantWithin(100*time.Millisecond, "Lock", start)
+	})
+}
+
+// A client that is new, or has been idle, cannot know when the server evicted its keys.
+func TestEarlierEvictionsOnlyDelayTheFirstAcquire(t *testing.T) {
+	t.Parallel()
+	for name, opts := range map[string][]holdfast.Option{"default": nil, "recovery delay": {fixture.WithDelay}} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t, opts...)
+			z.WantError("Check", z.Client.Check(z.Ctx()), nil)
+			time.Sleep(fixture.RecoveryDelay + time.Second)
+			fillMemory(z, "volatile-ttl", 3000, 0)
+			z.MustUnlock(z.MustLock(z.Lock))
+			evict(z)
+			stopEvicting(z)
+			time.Sleep(10 * time.Second)
+			acquire := func(what string, limit time.Duration, f fixture.AcquireFunc) {
+				start := time.Now()
+				z.MustUnlock(z.MustAcquire(f, fixture.SingleAttempt))
+				z.WantWithin(limit, what, start)
 			}
-			h, err := z.Lock.Lock(z.Ctx())
-			if c.refuses {
-				z.WantRefusal("Lock", err, "OOM", c.policy, "noeviction")
-			} else if z.WantError("Lock", err, nil); err == nil {
-				z.MustUnlock(h)
+			acquire("an idle client", 400*time.Millisecond, z.Lock.Lock)
+			for kind, open := range fixture.Acquirers {
+				f := open(z.DirectClient(opts...))
+				acquire(kind, 400*time.Millisecond, f)
+				acquire(kind+" again", 100*time.Millisecond, f)
+				z.Exec("DEL", "orders", "holdfast_permits:{orders}")
 			}
 		})
 	}
 }
 
-// The policy prefers the cache's entries, which expire sooner than a lock with the default lease.
-func TestACacheOfShortLivedEntriesRefusesOnlyShorterLeases(t *testing.T) {
+// Workers need their locks to drain the backlog that fills the memory.
+func TestRefusalsEndSoonAfterTheEvictions(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		z.Exec("EVAL", "for i = 1, 3000 do redis.call('SET', 'page:' .. i, string.rep('x', 10000), 'EX', 10) end return 1", 0)
-		limitMemory(z, "volatile-ttl")
-		awaitAverageTTL(z)
+		fillMemory(z, "volatile-ttl", 3000, 0)
+		whileEvicting(z, func() {
+			_, err := z.Lock.Lock(z.Ctx())
+			z.WantRefusal("Lock", err, "would evict the lock")
+		})
+		stopEvicting(z)
+		time.Sleep(time.Second)
+		_, err := z.Lock.Lock(z.Ctx())
+		z.WantRefusal("Lock between two evictions", err, "would evict the lock")
+		time.Sleep(3 * time.Second)
 		z.MustUnlock(z.MustLock(z.Lock))
-		_, err := z.Lock.TryLock(z.Ctx(), 0, 5*time.Second)
-		z.WantRefusal("a lease of 5s", err, "would evict the lock")
-	})
-}
-
-// A fixed lease runs down, until it is shorter than the entries' TTLs however long it was.
-func TestACacheOfLongLivedEntriesRefusesLongerLeasesUnlessTheyAreRenewed(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		fillMemory(z, "volatile-ttl", 0, 3000)
-		awaitAverageTTL(z)
-		_, err := z.Lock.TryLock(z.Ctx(), 0, 2*time.Hour)
-		z.WantRefusal("a lease of 2h", err, "would evict the lock")
-		z.MustUnlock(z.MustLock(z.Client.RLock("renewed", holdfast.WithRenewedLease(2*time.Hour))))
 	})
 }
 
@@ -107,28 +173,30 @@ func TestARefusalForEvictionConcernsOnlyNewLocks(t *testing.T) {
 			time.Sleep(fixture.RecoveryDelay + time.Second)
 			kept := z.Client.RLock("kept")
 			h := z.MustLock(kept)
-			fillMemory(z, "volatile-lru", 3000, 0)
-			time.Sleep(time.Second)
-			for kind, open := range fixture.Acquirers {
-				client := z.DirectClient(opts...)
-				for range 2 { // the first attempt is rolled back, and the second is not sent
-					if strings.Contains(kind, "semaphore") {
-						z.MustUnlock(z.MustAcquire(open(client)))
-						z.Exec("DEL", "orders", "holdfast_permits:{orders}")
-						continue
+			fillMemory(z, "volatile-ttl", 3000, 0)
+			whileEvicting(z, func() {
+				time.Sleep(time.Second)
+				for kind, open := range fixture.Acquirers {
+					client := z.DirectClient(opts...)
+					for range 2 { // the first attempt is rolled back, and the second is not sent
+						if strings.Contains(kind, "semaphore") {
+							z.MustUnlock(z.MustAcquire(open(client)))
+							z.Exec("DEL", "orders", "holdfast_permits:{orders}")
+							continue
+						}
+						_, err := open(client)(z.Ctx())
+						if z.WantRefusal(kind, err, "would evict the lock"); errors.Is(err, holdfast.ErrUnavailable) {
+							t.Errorf("%s: got %v, want a permanent refusal", kind, err)
+						}
+						z.Server.AwaitCleanup(t, "orders")
 					}
-					_, err := open(client)(z.Ctx())
-					if z.WantRefusal(kind, err, "would evict the lock"); errors.Is(err, holdfast.ErrUnavailable) {
-						t.Errorf("%s: got %v, want a permanent refusal", kind, err)
-					}
-					z.Server.AwaitCleanup(t, "orders")
 				}
-			}
-			z.WantError("a reentry", kept.Do(h.Context(z.Ctx()), func(context.Context) error { return nil }), nil)
-			z.MustUnlock(h)
+				z.WantError("a reentry", kept.Do(h.Context(z.Ctx()), func(context.Context) error { return nil }), nil)
+				z.MustUnlock(h)
 
-			_, err := z.Lock.Lock(z.Ctx())
-			z.WantRefusal("Lock", err, "would evict the lock")
+				_, err := z.Lock.Lock(z.Ctx())
+				z.WantRefusal("Lock", err, "would evict the lock")
+			})
 			z.Exec("CONFIG", "SET", "maxmemory", 0)
 			time.Sleep(time.Second)
 			z.MustUnlock(z.MustLock(z.Lock))
@@ -152,12 +220,28 @@ func TestALossNamesEvictionIfThatMayBeItsCause(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		fillMemory(z, "volatile-ttl", 3000, 0)
 		z.Exec("PERSIST", fixture.EpochKey) // its eviction would show the loss too
-		for i := 0; z.Exists("orders"); i++ {
-			z.Server.Do(z.Ctx(), "SET", fmt.Sprint("page:", i), strings.Repeat("x", 5000), "EX", 3600)
-		}
-		_, err := z.Other.Lock(z.Ctx(), fixture.SingleAttempt)
-		z.WantRefusal("a rival", err, "would evict the lock")
+		evictLock(z)
 		z.Await(time.Second, "the hold is lost", h.Done())
+		z.WantRefusal("Unlock", h.Unlock(z.Ctx()), "may have evicted it", "volatile-ttl")
+	})
+}
+
+// evictLock writes entries that outlive the lock until volatile-ttl has evicted it.
+func evictLock(z *fixture.Env) {
+	z.Exec("CONFIG", "SET", "maxmemory-samples", 64)
+	for z.Exists("orders") {
+		z.Server.Do(z.Ctx(), "SET", "entry:"+rand.Text(), strings.Repeat("x", 50_000), "EX", 3600)
+	}
+}
+
+// The hold ends before the client reads the server's memory again.
+func TestTheLossOfAShortHoldNamesEviction(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("CONFIG", "SET", "maxmemory-policy", "volatile-ttl")
+		z.Exec("CONFIG", "SET", "maxmemory", "4mb")
+		h := z.MustLock(z.Lock)
+		evictLock(z)
+		z.Exec("CONFIG", "SET", "maxmemory", 0)
 		z.WantRefusal("Unlock", h.Unlock(z.Ctx()), "may have evicted it", "volatile-ttl")
 	})
 }
