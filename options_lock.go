@@ -38,8 +38,13 @@ func applyLockOptions(opts []LockOption) locking.LockOptions {
 // before its context does, which would leave no time for the work. A latch's Wait makes a
 // last read before its context expires.
 //
-// Fair locks do not support polling. A multi lock polls while it waits for a member with
-// this option, so give it to all members to avoid pub/sub. A quorum lock polls all of its
+// A server or proxy without pub/sub does not require this option. Waiters then poll by
+// themselves, at intervals that grow from 100 ms to a second, and the client logs one
+// warning. It makes at most 100 such attempts a second on each server, and subscribes again
+// when it can.
+//
+// Fair locks reject this option. A multi lock polls while it waits for a member with
+// the option, so give it to all members to avoid pub/sub. A quorum lock polls all of its
 // members, with the policy of the first one that has the option.
 //
 // A BackOff is stateful, so policy must return a new one on each call. When it returns

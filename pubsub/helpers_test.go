@@ -33,7 +33,7 @@ func start(t testing.TB, rdb redis.UniversalClient, config Config) *checkedManag
 		if n := m.subscribed.Load(); n != 0 {
 			t.Errorf("sum of the Changed calls after Close: got %d, want 0", n)
 		}
-		if n := len(m.topics) + len(m.pending) + len(m.delayed) + m.idle.Len() + len(m.sessions); n != 0 {
+		if n := len(m.topics) + len(m.pending) + len(m.delayed) + len(m.refused) + m.idle.Len() + len(m.sessions); n != 0 {
 			t.Errorf("after Close: got %d remaining items, want none", n)
 		}
 	})

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -11,7 +12,7 @@ import (
 )
 
 const (
-	// A Subscription is polled again after a quarter of its age, within these limits.
+	// A Subscription is polled again after a twentieth of its age, within these limits.
 	minPollInterval, maxPollInterval = 100 * time.Millisecond, time.Second
 	// pollsPerRound limits a poller to 100 wake-ups a second.
 	pollsPerRound = 10
@@ -21,15 +22,42 @@ const (
 )
 
 // PollWhileDisconnected is for use by holdfast.Client only. It adds periodic wake-ups for
-// Subscriptions that have no connection although their server replies through the pool.
-// It must be called before the first subscription.
-func (m *Manager) PollWhileDisconnected(sender *script.Sender) {
-	m.sender, m.pollers = sender, map[string]*poller{}
+// Subscriptions that are refused or have no connection, although their server replies
+// through the pool. It must be called before the first subscription.
+//
+// onPolling is called for each round of wake-ups that is due to a refusal, or to a failure
+// before pub/sub has ever worked. It may be called concurrently, and must not block.
+func (m *Manager) PollWhileDisconnected(sender *script.Sender, onPolling func(cause error)) {
+	m.sender, m.onPolling, m.pollers = sender, onPolling, map[string]*poller{}
 }
 
-// A poller stands in for the notifications of one server while new connections are slow
-// or refused. Waiters would otherwise sleep through a release, although their attempts
-// could use the open connections of the pool.
+// IsPolling reports, without locking, whether [Manager.WakeIfUnavailable] may have an effect.
+func (m *Manager) IsPolling() bool { return m.runningPollers.Load() > 0 }
+
+// WakeIfUnavailable stands in for a message that the client itself has published on channel,
+// if it has no pub/sub to receive that. Its waiters would otherwise get one turn per poll.
+// Further turns are likely, so they are then polled as often as new ones.
+func (m *Manager) WakeIfUnavailable(channel string) {
+	m.mu.Lock()
+	defer m.unlock()
+	t := m.topics[channel]
+	if t == nil || m.whyUnavailable(t) == nil {
+		return
+	}
+	now := time.Now()
+	for s := range t.subs {
+		s.created, s.pollAt = now, now
+		s.signal("")
+	}
+}
+
+// whyUnavailable returns the refusal of t, or the failure that has kept pub/sub from ever
+// working, or nil. m.mu must be held.
+func (m *Manager) whyUnavailable(t *topic) error { return cmp.Or(t.subscribeError(), m.failure) }
+
+// A poller stands in for the notifications of one server while it refuses subscriptions, or
+// new connections are slow or fail. Waiters would otherwise sleep through a release,
+// although their attempts could use the open connections of the pool.
 //
 // It wakes a few Subscriptions in each round, so its cost does not grow with their number.
 // A round begins with a PING through the pool, because an outage or a backlog also breaks
@@ -43,7 +71,7 @@ type poller struct {
 	disconnected map[*topic]time.Time // since when; guarded by Manager.mu
 }
 
-// startPolling records that t has no working connection. m.mu must be held.
+// startPolling records that t is refused or has no working connection. m.mu must be held.
 func (m *Manager) startPolling(t *topic) {
 	if m.sender == nil || t.poller != nil {
 		return
@@ -53,13 +81,27 @@ func (m *Manager) startPolling(t *topic) {
 		t.poller = &poller{Manager: m, server: server, disconnected: map[*topic]time.Time{}}
 		m.pollers[server] = t.poller
 		m.wg.Add(1)
+		m.runningPollers.Add(1)
 		go t.poller.run()
 	}
 	t.poller.disconnected[t] = time.Now()
 }
 
-// stopPolling records that t has a working connection or was dropped. Manager.mu must be
-// held.
+// recordConnection records that t has a working connection. A refused topic needs its
+// confirmation too. Manager.mu must be held.
+func (t *topic) recordConnection() {
+	if t.err == nil {
+		t.stopPolling()
+	}
+}
+
+// needsPolling reports whether t, which is first or its twin, misses notifications. If only
+// one of the two is refused, the other receives them. Manager.mu must be held.
+func (t *topic) needsPolling(first *topic) bool {
+	return t.poller != nil && (t.err == nil || first.subscribeError() != nil)
+}
+
+// stopPolling records that t needs no more polls. Manager.mu must be held.
 func (t *topic) stopPolling() {
 	if t.poller != nil {
 		delete(t.poller.disconnected, t)
@@ -70,6 +112,7 @@ func (t *topic) stopPolling() {
 // run returns when no topic is disconnected, or after Close.
 func (p *poller) run() {
 	defer p.wg.Done()
+	defer p.runningPollers.Add(-1)
 	var failed time.Time
 	for pause := minPollInterval; p.sleep(pause); {
 		round := p.nextRound()
@@ -85,7 +128,9 @@ func (p *poller) run() {
 		if took := time.Since(sent); err != nil || took > maxPollInterval {
 			failed, pause = time.Now(), maxPollInterval
 		} else {
-			p.wake(round)
+			if cause := p.wake(round); cause != nil {
+				p.onPolling(cause)
+			}
 			pause = max(minPollInterval, 4*took) // a slow server gets fewer rounds
 		}
 	}
@@ -115,12 +160,12 @@ func (p *poller) nextRound() []*Subscription {
 	now := time.Now()
 	var due []*Subscription
 	for t, since := range p.disconnected {
-		// A refusal has been reported already, and Follow needs the messages themselves.
+		// Follow needs the messages themselves.
 		first := p.topics[t.channel] // t may be its twin
-		if first == nil || first.onMessage != nil || t.err != nil || now.Sub(since) < minPollInterval {
+		if first == nil || first.onMessage != nil || !t.needsPolling(first) || now.Sub(since) < minPollInterval {
 			continue
 		}
-		if t.isTwin && first.poller != nil && first.err == nil {
+		if t.isTwin && first.needsPolling(first) {
 			continue // first has the same Subscriptions
 		}
 		for s := range t.subs {
@@ -143,18 +188,21 @@ func moveToFront(subs []*Subscription, n int, compare func(a, b *Subscription) i
 	}
 }
 
-// wake wakes the Subscriptions that were neither closed nor connected during the PING.
-func (p *poller) wake(round []*Subscription) {
+// wake wakes the Subscriptions that were neither closed nor connected during the PING. It
+// returns the cause for onPolling, if any.
+func (p *poller) wake(round []*Subscription) (cause error) {
 	p.mu.Lock()
 	defer p.unlock()
 	now := time.Now()
 	for _, s := range round {
 		t := s.topic
 		if _, open := t.subs[s]; open && (t.poller != nil || t.twin != nil && t.twin.poller != nil) {
-			s.pollAt = now.Add(min(now.Sub(s.created)/4, maxPollInterval))
+			s.pollAt = now.Add(min(now.Sub(s.created)/20, maxPollInterval))
 			s.signal("")
+			cause = cmp.Or(cause, p.whyUnavailable(t))
 		}
 	}
+	return cause
 }
 
 // ping tests whether the server of channel replies through the pool. A panic in user code
@@ -170,7 +218,7 @@ func (p *poller) ping(channel string) (err error) {
 			return err
 		}
 	}
-	if err := script.Send(ctx, node, redis.NewStatusCmd(ctx, "ping")); !hasPrefix(err, "NOPERM") {
+	if err := script.Send(ctx, node, redis.NewStatusCmd(ctx, "ping")); !hasPrefix(err, "NOPERM") && !isUnsupported(err) {
 		return err
 	}
 	return nil

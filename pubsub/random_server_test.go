@@ -123,7 +123,7 @@ func (x *serverMachine) message(t *rapid.T, ch string) {
 }
 
 // settle ends all faults and waits for longer than every backoff. The server must then
-// have exactly the permitted channels that have subscriptions, and each subscription must
+// have exactly the permitted channels that have subscriptions, and each of those must
 // have been woken, in case it missed a message.
 func (x *serverMachine) settle(t *rapid.T) {
 	x.server.setUnresponsive(false)
@@ -147,8 +147,8 @@ func (x *serverMachine) settle(t *rapid.T) {
 			if s.Confirmed() != (want == 1) || (s.Err() == nil) != (want == 1) {
 				t.Fatalf("%q: got confirmed %v and error %v, want confirmed %v", ch, s.Confirmed(), s.Err(), want == 1)
 			}
-			if !takeWake(s) {
-				t.Fatalf("%q was confirmed or refused again: got no wake-up, want one", ch)
+			if !takeWake(s) && want == 1 {
+				t.Fatalf("%q was confirmed again: got no wake-up, want one", ch)
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package pubsub
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -151,8 +152,8 @@ func TestAMissingPasswordIsReportedAndRetriedUntilAccepted(t *testing.T) {
 }
 
 // Half of 2,000 channels are forbidden. Those report an error, the others are confirmed,
-// and all are woken. No command has more than maxChannelsPerCommand channels, and each
-// forbidden one is retried once per refusedRetryInterval.
+// and all are woken. No command has more than maxChannelsPerCommand channels. The retries are
+// limited and wake no waiter, and all channels are confirmed in the first round that succeeds.
 func TestManyRefusedChannelsFailIndividuallyAndAreRetriedSlowly(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		const channels = 2000
@@ -175,8 +176,42 @@ func TestManyRefusedChannelsFailIndividuallyAndAreRetriedSlowly(t *testing.T) {
 		}
 		time.Sleep(10 * refusedRetryInterval) // virtual
 		f.do(func() { written = f.nodes[""].written })
-		if n := len(written); n < 9*channels/2 || n > 10*channels/2 {
-			t.Errorf("got %d commands in %v for %d refused channels, want one per channel every %v", n, 10*refusedRetryInterval, channels/2, refusedRetryInterval)
+		if n := len(written); n < 9*retriesPerRound || n > 10*retriesPerRound {
+			t.Errorf("got %d commands in %v, want %d every %v", n, 10*refusedRetryInterval, retriesPerRound, refusedRetryInterval)
+		}
+		if slices.ContainsFunc(subs, takeWake) {
+			t.Error("got a wake-up from a retry, want none")
+		}
+		f.do(func() { clear(f.forbidden) })
+		time.Sleep(refusedRetryInterval) // virtual
+		if i := slices.IndexFunc(subs, func(s *Subscription) bool { return !s.Confirmed() }); i >= 0 {
+			t.Errorf("%d: got no confirmation in the first round after the ACL change, want one", i)
+		}
+	})
+}
+
+// Each wait for a fair lock has a new channel.
+func TestNewChannelsThatAreRefusedShareAConnection(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		setACL(t, server, "on", ">p", "+@all", "-subscribe")
+		var dials atomic.Int64
+		m := start(t, server.Client(t, withUser("u", "p"), countDials(&dials)), Config{})
+		before := dials.Load()
+		for i := range 20 {
+			s := m.Subscribe(fmt.Sprint(i))
+			awaitErr(t, s, "NOPERM")
+			s.Close()
+		}
+		if n := dials.Load() - before; n != 1 {
+			t.Errorf("got %d connections, want 1", n)
+		}
+		time.Sleep(3 * refusedRetryInterval)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if n := len(m.sessions) + len(m.refused); n != 0 {
+			t.Errorf("got %d remaining sessions and refused channels, want none", n)
 		}
 	})
 }

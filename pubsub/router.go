@@ -67,8 +67,13 @@ func (r *router) takeDue(now time.Time) (due []*topic, wait time.Duration) {
 	if !r.nextRetryAt.IsZero() && !r.nextRetryAt.After(now) {
 		due = append(due, r.takeDueRetries(now)...)
 	}
-	if !r.nextRetryAt.IsZero() {
-		wait = min(wait, r.nextRetryAt.Sub(now))
+	if !r.nextRefusedAt.IsZero() && !r.nextRefusedAt.After(now) {
+		due = append(due, r.takeRefused(now)...)
+	}
+	for _, next := range [...]time.Time{r.nextRetryAt, r.nextRefusedAt} {
+		if !next.IsZero() {
+			wait = min(wait, next.Sub(now))
+		}
 	}
 	return due, wait
 }
@@ -145,7 +150,7 @@ func (r *router) assign(t *topic, server server) {
 	}
 	s := r.sessions[server.name]
 	if s != nil && s.connected {
-		t.stopPolling()
+		t.recordConnection()
 	} else {
 		r.startPolling(t)
 	}

@@ -13,7 +13,8 @@ import (
 const maxChannelsPerCommand = 500
 
 // A session is one connection to one server. It lasts until the first connection failure
-// or, unless server.keepIdle is set, until it has no topics. It is guarded by Manager.mu.
+// or, unless server.keepIdle is set, until it has no topics; see also markRefused. It is
+// guarded by Manager.mu.
 type session struct {
 	manager    *Manager
 	server     server
@@ -162,8 +163,7 @@ func (s *session) end(reason error) {
 		m.setConfirmed(t, false)
 		t.session = nil
 		if isPermanentRefusal(reason) {
-			t.err = reason
-			m.wakeAll(t, "")
+			m.recordRefusal(t, reason)
 		}
 		m.routeNow(t)
 	}

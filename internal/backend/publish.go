@@ -321,6 +321,8 @@ func isPermitted(replyErr error) (bool, error) {
 		return !strings.Contains(replyErr.Error(), "command"), nil
 	case redis.HasErrorPrefix(replyErr, "MOVED"):
 		return true, nil
+	case isUnknownCommand(replyErr):
+		return false, nil
 	}
 	return true, replyErr
 }
@@ -365,8 +367,8 @@ func (p *PublishMode) permittedWays(ctx context.Context) (ways pubsub.Ways, err 
 			ways |= way
 		}
 	}
-	// If neither is permitted, a waiter gets the ACL error when it subscribes.
-	return cmp.Or(ways, pubsub.Sharded), nil
+	// If neither is permitted, waiters poll until one of them is.
+	return cmp.Or(ways, pubsub.Both), nil
 }
 
 // awaitMode returns Topology.Mode, and whether the probe has succeeded. It may wait up to

@@ -69,6 +69,6 @@ func PublishError(reply script.Reply) error {
 // waiters find it free when the lease they saw ends, or at their next poll.
 func (c *Client) LogPublishError(name string, err error) {
 	if err != nil {
-		c.Backend.Warn("lock released, but notifying its waiters failed", "lock", name, "error", err.Error())
+		c.Backend.LogPublishFailure(name, err)
 	}
 }

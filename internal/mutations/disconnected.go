@@ -2,7 +2,8 @@ package mutations
 
 // Waiting without a pub/sub connection.
 var disconnected = []Mutation{
-	mutate("disconnected: no polling", "TestAWaiterThatCannotSubscribeNoticesARelease/plain", `s.signal("")`, "").in("poller.go"),
+	mutate("disconnected: no polling", "TestAWaiterThatCannotSubscribeNoticesARelease/plain",
+		"s.signal(\"\")\n\t\t\tcause =", "cause ="),
 	mutate("disconnected: observers ignore polls", "TestAWaiterThatCannotSubscribeNoticesARelease/observer",
 		"o.own.Confirmed() ==", "o.own.Confirmed() &&"),
 	mutate("disconnected: unlimited rounds", "TestStandbysThatCannotSubscribeAddBoundedLoad",
@@ -13,7 +14,7 @@ var disconnected = []Mutation{
 		"4*took", "0"),
 	mutate("disconnected: new waits starve an old one", "TestNewerWaitsDoNotStarveOneThatCannotSubscribe",
 		"a.pollAt.Compare(b.pollAt)", "b.created.Compare(a.created)"),
-	mutate("disconnected: polling never ends", "TestALongWaitPollsEverySecondUntilItCanSubscribe",
+	mutate("disconnected: polling never ends", "TestWithoutPubSubAWaiterSubscribesAsSoonAsItCan",
 		"t.stopPolling()", "_ = t").in("replies.go"),
 	mutate("disconnected: a slow confirmation causes polling", "TestASlowConfirmationOnAWorkingConnectionCausesNoPolling",
 		"s != nil && s.connected", "false"),

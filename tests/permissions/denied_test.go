@@ -139,9 +139,9 @@ func TestUnlockSucceedsWithoutPermissionToPublish(t *testing.T) {
 	}
 }
 
-// The ACL denies SUBSCRIBE or the lock's channel. The waiter returns NOPERM instead of
-// silently relying on the fallback poll, and the holder is not affected.
-func TestWaitingFailsWithoutPermissionToSubscribe(t *testing.T) {
+// The ACL denies SUBSCRIBE or the lock's channel. The waiter polls, and the holder is not
+// affected.
+func TestWaitingSucceedsWithoutPermissionToSubscribe(t *testing.T) {
 	t.Parallel()
 	for name, rules := range map[string][]any{
 		"the command": {"-subscribe"},
@@ -153,10 +153,10 @@ func TestWaitingFailsWithoutPermissionToSubscribe(t *testing.T) {
 			changeACL(z, rules...)
 			held := z.MustLock(z.Other)
 			w := fixture.StartWaiter(z.Ctx(), lock)
-			z.Await(3*time.Second, "the waiter returns", w.Done)
-			z.WantRefusal("the waiter", w.Err, "NOPERM")
+			time.Sleep(time.Second)
 			z.WantCount(held, "1")
 			z.MustUnlock(held)
+			z.AwaitAndUnlock(time.Second, w)
 		})
 	}
 }

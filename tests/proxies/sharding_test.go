@@ -214,17 +214,14 @@ func TestCheckWarnsOfAShardingProxyAndLeavesNoKeys(t *testing.T) {
 	})
 }
 
-// A waiter's error recommends WithPolling, and Check names the proxy as the cause.
-func TestWaitingFailsWithAdviceIfAProxyRejectsSubscribe(t *testing.T) {
+// Check names the proxy as the cause, and what waiters do instead.
+func TestCheckReportsAProxyThatRejectsSubscribe(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewSharded(t, redistest.ShardProxy{Unknown: []string{"SUBSCRIBE"}})
-		z.MustLock(z.Connect().RLock("orders"))
-		c := z.Connect()
-		_, err := c.RLock("orders").Lock(z.Ctx())
-		z.WantAdvice("Lock", err, "proxy", "WithPolling")
-		if err := c.Check(z.Ctx()); err == nil || !strings.Contains(err.Error(), "proxy") {
-			t.Errorf("Check: got %v, want an error that names the proxy", err)
+		const want = "if this is a proxy without pub/sub, waiters poll"
+		if err := z.Connect().Check(z.Ctx()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Check: got %v, want an error with %q", err, want)
 		}
 	})
 }

@@ -153,21 +153,3 @@ func TestADeadlineOnABusyQuorumLockReportsTheContention(t *testing.T) {
 		groups.MustUnlock(t, other)
 	})
 }
-
-// As with a single lock, the caller gets the ACL error instead of polling.
-func TestAQuorumWaiterFailsIfAMajorityForbidsSubscribing(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		f := newQuorumFixture(t, 3)
-		other := groups.MustLock(t, f.clients[0].RedLock(f.direct...))
-		for _, s := range f.servers {
-			s.Do(groups.TestContext(t), "ACL", "SETUSER", "default", "resetchannels")
-		}
-		_, err := f.lock.TryLock(groups.TestContext(t), 10*time.Second, 0)
-		groups.WantErrText(t, "TryLock", err, "NOPERM", `member "orders"`)
-		for _, s := range f.servers {
-			s.Do(groups.TestContext(t), "ACL", "SETUSER", "default", "allchannels")
-		}
-		groups.MustUnlock(t, other)
-	})
-}

@@ -19,9 +19,6 @@ func TestWaitFailsIfItHasNoWayToWait(t *testing.T) {
 		}
 		noPolicy := holdfast.WithPolling(func() backoff.BackOff { return nil })
 		z.WantAdvice("Wait without a policy", z.Client.CountDownLatch("orders", noPolicy).Wait(z.Ctx()), "nil")
-
-		z.Exec("ACL", "SETUSER", "default", "-subscribe")
-		z.WantAdvice("Wait without SUBSCRIBE", z.Client.CountDownLatch("orders").Wait(z.Ctx()), "subscribe", "NOPERM")
 	})
 }
 
