@@ -1,5 +1,5 @@
-// Polling: wait for a lock by retrying with backoff, for servers or users that do not
-// allow pub/sub. The waiter notices a release at its next attempt.
+// Polling: wait for a lock by retrying with a backoff policy instead of subscribing.
+// The waiter notices a release at its next attempt.
 package main
 
 import (

@@ -3,6 +3,7 @@ package quorum_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -179,7 +180,8 @@ func TestEachQuorumRoundUsesANewOwner(t *testing.T) {
 			for _, line := range monitor() {
 				words := strings.Split(strings.Trim(line, `"`), `" "`)
 				if words[len(words)-1] == "rlock.acquire" {
-					owners[words[len(words)-3]]++
+					keyCount, _ := strconv.Atoi(words[2])
+					owners[words[4+keyCount]]++ // after the command, its script, its keys and the lease
 				}
 			}
 			return owners

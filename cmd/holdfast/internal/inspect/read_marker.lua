@@ -1,4 +1,4 @@
--- Reads what clients have recorded about a recovery delay; see script/witness.lua. It
+-- Reads what clients have recorded about a recovery delay; see script/witness. It
 -- writes nothing.
 --
 -- KEYS[1]  the marker

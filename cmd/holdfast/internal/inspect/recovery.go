@@ -72,7 +72,7 @@ func (r *Reader) markersOn(ctx context.Context, cluster *redis.ClusterClient, no
 func (r *Reader) readMarkers(ctx context.Context, cluster *redis.ClusterClient, node *redis.Client) (found Recovery) {
 	ttls, _ := pipeline(ctx, r.rdb, slices.Concat(r.markersOn(ctx, cluster, node, script.EpochSuffix)...),
 		func(p redis.Pipeliner, key string) *redis.DurationCmd { return p.PTTL(ctx, key) })
-	for _, ttl := range ttls { // see script/witness.lua
+	for _, ttl := range ttls { // see script/witness/epoch.lua
 		found.Grace = max(found.Grace, ttl.Val()-2*script.MarkerLife)
 	}
 	for _, reply := range r.runScript(ctx, markerScript, r.markersOn(ctx, cluster, node, "")) {
