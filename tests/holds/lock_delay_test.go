@@ -98,6 +98,7 @@ func TestALocalWaiterGetsNoHandoffAfterInterruptedWork(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		var w *fixture.Waiter
 		lock := z.DistantClient(time.Millisecond).RLock("orders") // a round trip opens the handoff window
+		z.MustUnlock(z.MustLock(lock))                            // a first release waits for HELLO
 		err := lock.Do(z.Ctx(), func(context.Context) error {
 			w = z.StartAcquire(lock.Lock)
 			time.Sleep(100 * time.Microsecond)
