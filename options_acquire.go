@@ -72,8 +72,13 @@ func WithLease(lease time.Duration) AcquireOption {
 // limits round trips to Redis, except that the first attempt may take 200 ms, including
 // the time to connect. A client's first acquire also gets the time of its extra round
 // trips, up to a second. A short wait therefore acquires a free lock, unless Redis is very
-// distant. The context limits that attempt too. A single attempt that meets a grace period
-// (see [WithFailoverGrace]) waits for its end, unless the context's deadline is earlier.
+// distant. The context limits that attempt too.
+//
+// The time of a grace period (see [WithFailoverGrace]) does not count toward the wait, and a
+// single attempt is repeated after it. A call can therefore return that much later, by at
+// most three periods in total. If the context's deadline precedes the end of the period, the
+// call returns [ErrUnavailable] on time. After a failover, it first waits up to 1.5 seconds
+// for the period to end early.
 //
 // A queued call gives way to other waiters for the last two round trips of its wait, plus
 // up to 10 ms. That keeps an overloaded lock in use. A context deadline has the same

@@ -53,20 +53,27 @@ func TestRunWaitsThroughTheGracePeriodByDefault(t *testing.T) {
 	}
 }
 
-// If the wait ends first, run exits with ExitUnavailable regardless of -E, and names the
-// cause. With --failover-grace 0, it ignores the period.
-func TestTheGracePeriodIsNotABusyLock(t *testing.T) {
+// A wait that is shorter than the period does not make run fail, even if it is too short for a
+// round trip.
+func TestTheGracePeriodDoesNotCountTowardTheWait(t *testing.T) {
+	t.Parallel()
+	for _, args := range []string{"a --wait 1ms", "a b --wait 500ms", "gpu --kind semaphore --permits 2 --wait 500ms"} {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			s := redistest.Start(t)
+			restartFromSnapshot(t, s)
+			status, out, stderr := runLine(t, s.Addr(), "run "+args+" --failover-grace 2s -- echo ran")
+			want(t, "run", status, cli.ExitOK, out+stderr, "ran\n", "new locks wait for the failover grace period")
+		})
+	}
+}
+
+func TestRunWithoutAGracePeriodIgnoresThatOfTheServer(t *testing.T) {
 	t.Parallel()
 	s := startInGrace(t)
 	for _, lock := range []string{"a", "a b", "a --kind fair", "a --kind fenced", "gpu --kind semaphore --permits 2"} {
-		status, out, stderr := runLine(t, s.Addr(), "run "+lock+" --wait 500ms -E 0 -- echo ran")
-		_, result, _ := strings.Cut(stderr, "\nholdfast: ") // after the log
-		want(t, lock, status, cli.ExitUnavailable, result, "failover grace period allows no new ones until")
-		if out != "" {
-			t.Errorf("%s: got output %q, want the command not to run", lock, out)
-		}
-		status, out, stderr = runLine(t, s.Addr(), "run "+lock+" --failover-grace 0 -- echo ran")
-		want(t, lock+" without a grace period", status, cli.ExitOK, out+stderr, "ran\n")
+		status, out, stderr := runLine(t, s.Addr(), "run "+lock+" --failover-grace 0 -- echo ran")
+		want(t, lock, status, cli.ExitOK, out+stderr, "ran\n")
 	}
 }
 

@@ -40,6 +40,9 @@ type RetryState struct {
 	unrecognized UnrecognizedStreak
 	pauseEnd     time.Time // of the pause that RecordShared or WaitToRetryShared began
 	pollEnd      time.Time // of the interval that NextPoll has split; zero before that
+
+	ended      <-chan struct{} // ends the current pause early; nil unless that is for a recovery
+	graceLimit time.Time       // by when the periods of AwaitGrace must end; zero before the first
 }
 
 // logWaitFailureAfter is how long the attempts of a waiting call must fail before a
@@ -99,6 +102,9 @@ func AlwaysShared() <-chan struct{} {
 // against the policy, and the pause continues. shared may be nil.
 func (s *RetryState) WaitToRetryShared(wait context.Context, err error, shared SharedFunc) bool {
 	waitEnded := wait.Err() != nil
+	if !waitEnded {
+		s.Wait.MeetGrace(err) // before the end of the first attempt shortens the wait
+	}
 	s.RecordError(err, waitEnded)
 	pause := s.nextPause(err)
 	if errors.Is(expiryReporter{wait}.Err(), context.DeadlineExceeded) {
@@ -111,10 +117,27 @@ func (s *RetryState) WaitToRetryShared(wait context.Context, err error, shared S
 		stop = s.Backend.Closed
 	}
 	if shared == nil || pause <= MaxSharedPause {
-		return s.Backend.Sleep(wait, pause, stop)
+		return s.Sleep(wait, pause, stop)
 	}
 	s.pauseEnd = time.Now().Add(pause)
-	return s.Backend.Sleep(wait, MaxSharedPause, stop) && s.FinishPause(wait, stop, shared)
+	return s.Sleep(wait, MaxSharedPause, stop) && s.FinishPause(wait, stop, shared)
+}
+
+// Sleep is Backend.Sleep for a part of the current pause. It returns true as soon as the grace
+// period ends that has caused the pause.
+func (s *RetryState) Sleep(wait context.Context, d time.Duration, stop <-chan struct{}) bool {
+	if d == backoff.Stop || wait.Err() != nil {
+		return false
+	}
+	select {
+	case <-time.After(d):
+	case <-s.ended:
+	case <-wait.Done():
+		return false
+	case <-stop:
+		return false
+	}
+	return true
 }
 
 // FinishPause sleeps for the rest of the current pause, or until other calls depend on the
@@ -123,6 +146,7 @@ func (s *RetryState) FinishPause(wait context.Context, stop <-chan struct{}, sha
 	select {
 	case <-time.After(time.Until(s.pauseEnd)):
 	case <-shared():
+	case <-s.ended:
 	case <-wait.Done():
 		return false
 	case <-stop:
@@ -136,6 +160,7 @@ func (s *RetryState) FinishPause(wait context.Context, stop <-chan struct{}, sha
 // has stopped. If the call makes an attempt during that pause, its failure does not
 // count.
 func (s *RetryState) RecordShared(err error, at time.Time) (pauseEnd time.Time, retry bool) {
+	s.Wait.MeetGrace(err)
 	pause := s.nextPause(err)
 	s.pauseEnd = at.Add(pause)
 	return s.pauseEnd, pause != backoff.Stop
@@ -174,6 +199,7 @@ const lastPollSlack = 10 * time.Millisecond
 // known end, so it does not count against the policy. Attempts during it acquire nothing, but
 // notice a change of server, and keep the error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
+	s.ended = nil
 	if s.unrecognized.Record(script.IsUnrecognized(err)) {
 		return backoff.Stop
 	}
@@ -181,15 +207,19 @@ func (s *RetryState) nextPause(err error) time.Duration {
 	if errors.As(err, &recovery) {
 		interval := time.Second
 		if s.KeptLease > 0 && recovery.Grace {
-			interval = min(interval, max(s.KeptLease/3, MinPollInterval))
+			interval = min(interval, s.renewalInterval())
 		}
-		return min(max(time.Until(recovery.Until), 0), interval)
+		s.ended = recovery.Ended()
+		return min(recovery.Left(), interval)
 	}
 	if rest := time.Until(s.pauseEnd); rest > 0 {
 		return rest
 	}
 	return s.backOff.Next(s.Backend.Retry)
 }
+
+// renewalInterval returns how often a call with a KeptLease makes an attempt at least.
+func (s *RetryState) renewalInterval() time.Duration { return max(s.KeptLease/3, MinPollInterval) }
 
 // LogIfProlonged logs the latest error if the call's attempts will have been failing for
 // logWaitFailureAfter by the end of pause. Calls with shorter waits count together, as long

@@ -32,30 +32,38 @@ const maxHelloTrips = 4
 // their time in addition, but only once Redis has replied to those round trips, so that a server
 // that is down adds no time.
 //
+// The time of a grace period does not count; see grace.go. The Wait looks for one only when it
+// sets its timer, or is asked for its deadline after the first attempt.
+//
 // Only a cancellation reaches derived contexts immediately, so the error of an expired Wait is
 // context.Canceled, with the cause context.DeadlineExceeded.
 type Wait struct {
 	parent     context.Context
+	callEnd    time.Time // the parent's deadline, or zero; the timer must not call the parent
 	start      time.Time
 	wait       time.Duration
 	unprepared []*script.Topology
 	attempted  atomic.Bool
 	prolonged  atomic.Int64 // the least duration; see Prolong
+	discounted atomic.Int64 // the duration with its grace periods, or 0
 
 	mu       sync.Mutex
 	timed    context.Context // nil until the timer has started
 	cancel   context.CancelCauseFunc
 	timer    *time.Timer
 	canceled bool
+	locks    Locks      // may be nil
+	grace    *graceTime // nil until it meets a grace period
 }
 
 // NewWait starts a wait for locks of the given clients, or returns nil if wait is 0. The caller
 // must call Cancel.
-func NewWait(parent context.Context, wait time.Duration, clients ...*Backend) *Wait {
+func NewWait(parent context.Context, wait time.Duration, locks Locks, clients ...*Backend) *Wait {
 	if wait == 0 {
 		return nil
 	}
-	w := &Wait{parent: parent, start: time.Now(), wait: wait}
+	w := &Wait{parent: parent, start: time.Now(), wait: wait, locks: locks}
+	w.callEnd, _ = parent.Deadline()
 	for _, b := range clients {
 		if b.Confirmer.Grace > 0 && !b.Topology.IsPrepared() && !slices.Contains(w.unprepared, b.Topology) {
 			w.unprepared = append(w.unprepared, b.Topology)
@@ -66,7 +74,7 @@ func NewWait(parent context.Context, wait time.Duration, clients ...*Backend) *W
 
 // limit returns the duration that currently applies.
 func (w *Wait) limit() time.Duration {
-	wait := max(w.wait, time.Duration(w.prolonged.Load()))
+	wait := max(w.wait, time.Duration(w.prolonged.Load()), time.Duration(w.discounted.Load()))
 	if w.attempted.Load() {
 		return wait
 	}
@@ -104,10 +112,13 @@ func (w *Wait) update() {
 
 // setTimer ends the wait, or sets the timer to its end. w.mu must be held.
 func (w *Wait) setTimer() {
+	paused := !w.canceled && w.discountGrace()
 	switch left := w.limit() - time.Since(w.start); {
 	case w.canceled:
 		w.timer.Stop()
 		w.cancel(nil)
+	case left > 0 && paused: // the period may end early
+		w.timer.Reset(min(left, FirstAttemptLimit))
 	case left > 0:
 		w.timer.Reset(left)
 	default:
@@ -134,8 +145,13 @@ func (w *Wait) EndFirstAttempt() {
 	}
 }
 
-// End returns when the wait that the caller has asked for ends.
-func (w *Wait) End() time.Time { return w.start.Add(w.wait) }
+// End returns when the wait that the caller has asked for ends, given the grace periods so far.
+func (w *Wait) End() time.Time { return w.start.Add(max(w.wait, time.Duration(w.discounted.Load()))) }
+
+// Lasts reports whether w is not nil and has time left. It takes no mutex and calls no context.
+func (w *Wait) Lasts() bool {
+	return w != nil && time.Since(w.start) < w.limit() && (w.callEnd.IsZero() || time.Now().Before(w.callEnd))
+}
 
 // Prolong makes the wait last at least until end, instead of what an earlier call has set. It
 // does nothing if w is nil, and does not revive a wait whose expiry has been observed.
@@ -148,9 +164,14 @@ func (w *Wait) Prolong(end time.Time) {
 
 // Deadline returns the deadline that currently applies.
 func (w *Wait) Deadline() (time.Time, bool) {
+	if w.attempted.Load() {
+		w.mu.Lock()
+		w.discountGrace()
+		w.mu.Unlock()
+	}
 	deadline := w.start.Add(w.limit())
-	if earlier, has := w.parent.Deadline(); has && earlier.Before(deadline) {
-		return earlier, true
+	if !w.callEnd.IsZero() && w.callEnd.Before(deadline) {
+		return w.callEnd, true
 	}
 	return deadline, true
 }

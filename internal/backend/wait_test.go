@@ -42,7 +42,7 @@ func TestAWaitBehavesLikeAStandardTimeout(t *testing.T) {
 					defer stop()
 					parent, cancelParent := context.WithCancelCause(parent)
 					defer cancelParent(nil)
-					wait := NewWait(parent, time.Minute)
+					wait := NewWait(parent, time.Minute, nil)
 					lazy, cancelLazy := ReportExpiry(wait), wait.Cancel
 					defer cancelLazy()
 					standard, cancel := context.WithTimeout(parent, time.Minute)
@@ -73,7 +73,7 @@ func TestAWaitBehavesLikeAStandardTimeout(t *testing.T) {
 // timeout's own channel one tick before it.
 func TestATimeoutStartsOnlyIfItPrecedesTheNextTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx := NewWait(t.Context(), 2*tickInterval)
+		ctx := NewWait(t.Context(), 2*tickInterval, nil)
 		ctx.EndFirstAttempt()
 		defer ctx.Cancel()
 		if doneUntilTick(ctx) != t.Context().Done() || ctx.Err() != nil || ctx.timed != nil {

@@ -1,6 +1,10 @@
 package engine
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
 
 // This file has the rule for a waiter that is running out of time.
 //
@@ -38,6 +42,17 @@ const (
 	gaveWay            // it makes no more attempts
 )
 
+// resumeAfter puts a late waiter back in time if its attempt has met a grace period, which moves
+// the end of its wait.
+func (t *timeliness) resumeAfter(err error) {
+	if *t != late {
+		return
+	}
+	if grace := script.GraceOf(err); grace != nil {
+		*t = inTime
+	}
+}
+
 // untilLate returns how soon a waiter becomes late that has already waited for the given
 // time. It needs one round trip for an attempt that may be in flight, and one for the last
 // attempt.
@@ -59,6 +74,7 @@ func (a *acquisition) untilLate(waited time.Duration) time.Duration {
 // sitOut blocks a waiter that has given way, because a call never fails before its wait
 // has ended.
 func (a *acquisition) sitOut(w waiter) error {
+	a.limit.IgnoreGrace()
 	w.leave(nil)
 	select {
 	case <-a.waitCtx.Done():

@@ -20,7 +20,7 @@ import (
 
 // ordinary lists the bugs that ordinary tests must catch.
 var ordinary = slices.Concat(backlog, cliAddresses, cliProtection, disconnected, errorRules, exclusion, failover, fallbacks,
-	eviction, grace, groups, host, names, observers, options, otherData, policies, ratelimiter, redisClient, stalls, telemetry, waiting, wakeups,
+	eviction, grace, graceWaits, groups, host, names, observers, options, otherData, policies, ratelimiter, redisClient, stalls, telemetry, waiting, wakeups,
 	withoutPubSub, work)
 
 // A Mutation is a deliberate bug.

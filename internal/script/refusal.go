@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -62,6 +63,8 @@ type RecoveryError struct {
 	// Since is when the client learned of the pause. Until is when the pause ends at the latest.
 	Since, Until time.Time
 	Grace        bool
+
+	AwaitsReceipt atomic.Bool // the grace period may end early; see receipt.go
 
 	ended *signal // shared by the errors of one pause; may be nil
 }

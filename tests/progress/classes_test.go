@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // report summarizes the calls by class. Those that begin in an outage are counted separately.
@@ -62,6 +63,8 @@ func (r *run) checkApplication(report Report) {
 		limit := r.wait
 		if r.cancels {
 			limit = c.cancelAfter
+		} else if r.outage.length() > 0 && !r.deadline {
+			limit += fixture.Grace + firstAttemptLimit // the restart's grace period does not count
 		}
 		expected := c.err == nil || errors.Is(c.err, holdfast.ErrNotAcquired) ||
 			r.cancels && errors.Is(c.err, context.Canceled) || r.hasFault() && errors.Is(c.err, holdfast.ErrUnavailable)

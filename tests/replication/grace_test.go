@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -98,9 +97,7 @@ func TestALostLockIsGrantedOnlyAfterItsHolderHasNoticed(t *testing.T) {
 // still run.
 func TestASingleAttemptOfANewProcessWaitsForTheGracePeriod(t *testing.T) {
 	t.Parallel()
-	acquirers := maps.Clone(fixture.Acquirers)
-	acquirers["quorum"] = func(c *holdfast.Client) fixture.AcquireFunc { return c.RedLock(c.RLock("orders")).Lock }
-	for name, open := range acquirers {
+	for name, open := range allAcquirers() {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			s := newSwitchoverWith(t)
 			useServer(s.Env, s.newProcess())
@@ -203,7 +200,7 @@ func TestAGracePeriodIsExplainedAndStopsOnlyNewLocks(t *testing.T) {
 		losses["promotion"](s)()
 		start := time.Now()
 
-		_, err := client.RLock("orders").TryLock(s.Ctx(), 2*time.Second, 0)
+		_, err := withTimeout(client.RLock("orders").Lock, 4*time.Second)(s.Ctx(), holdfast.WithWait(2*time.Second))
 		end := start.Add(fixture.Grace)
 		wantUnavailable(s.Env, "a limited wait", err, "failover grace period", end.Format("until 15:04:05"), "s left")
 		inner, err := lock.Lock(kept.Context(s.Ctx()))
@@ -343,7 +340,7 @@ func TestFairOrderSurvivesAGracePeriod(t *testing.T) {
 			s.MustUnlock(first)
 			time.Sleep(2 * time.Second)
 			enqueue(5, 6, 7, 8)
-			_, err := s.newProcess().FairLock("orders").TryLock(s.Ctx(), 100*time.Millisecond, 0)
+			_, err := withTimeout(s.newProcess().FairLock("orders").Lock, 100*time.Millisecond)(s.Ctx())
 			wantUnavailable(s.Env, "a wait that ends in the queue", err, "failover grace period")
 			wg.Wait()
 			if want := []int{1, 2, 3, 4, 5, 6, 7, 8}; !slices.Equal(order, want) {
@@ -364,7 +361,7 @@ func TestTheWaitersOfAGracePeriodCauseNoBacklog(t *testing.T) {
 		client := useServer(s.Env, s.newProcess())
 		losses["promotion"](s)()
 		start := time.Now()
-		_, err := client.RLock("orders").TryLock(s.Ctx(), 100*time.Millisecond, 0)
+		_, err := withTimeout(client.RLock("orders").Lock, 100*time.Millisecond)(s.Ctx())
 		s.WantError("the call that starts it", err, holdfast.ErrUnavailable)
 		before := s.RequestCount()
 		var waiters []*fixture.Waiter
