@@ -20,4 +20,10 @@ var graceWaits = []Mutation{
 		"const maxGracePeriods = 3", "const maxGracePeriods = 30"),
 	mutate("grace wait: a minority prolongs the wait", "TestTheGracePeriodsOfSeveralServers",
 		"spare := (len(members) - 1) / 2", "spare := 0"),
+	mutate("take-up: ignores the grace period", "TestTakeUpKeepsTheLockThroughAGracePeriod",
+		"return script.HeedsGrace | script.KeepsPlace", "return 0"),
+	mutate("take-up: the lease expires in the grace period", "TestTakeUpKeepsTheLockThroughAGracePeriod",
+		"return script.HeedsGrace | script.KeepsPlace", "return script.HeedsGrace"),
+	mutate("take-up: giving up frees the lock", "TestATakeUpThatGivesUpLeavesTheTokenValid",
+		"case r.untrusted:", "case false:"),
 }
