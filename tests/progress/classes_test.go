@@ -25,7 +25,13 @@ func (r *run) report() Report {
 	}
 	report := Report{Scenario: r.scenario.String(), Turn: r.hold + r.overhead(), Classes: map[string]Outcome{}}
 	for _, class := range slices.Sorted(maps.Keys(classes)) {
-		report.Classes[class] = outcomeOf(classes[class])
+		o := outcomeOf(classes[class])
+		if r.outage.length() > 0 {
+			// The restart's grace period may delay a call beyond its wait, instead of refusing it.
+			// checkApplication limits that delay.
+			o.MedianWait, o.P90Wait = min(o.MedianWait, r.wait), min(o.P90Wait, r.wait)
+		}
+		report.Classes[class] = o
 		r.Logf("%s: %v", class, report.Classes[class])
 	}
 	return report

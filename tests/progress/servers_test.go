@@ -61,10 +61,6 @@ func (r *run) connect(server *redistest.Server, process int) *holdfast.Client {
 	}
 	rdb := r.disturb(redisOptions, process)
 	r.Cleanup(func() { _ = rdb.Close() })
-	if *reportPath != "" && r.outage.length() > 0 {
-		// The restart's grace period is intended, and would hide every other difference.
-		options = append(options, fixture.WithoutGrace)
-	}
 	c := fixture.NewClient(r.T, rdb, options...)
 	var queries sync.WaitGroup
 	for range 16 { // more than the client sends concurrently
