@@ -70,9 +70,9 @@ func WithLease(lease time.Duration) AcquireOption {
 // A wait shorter than 1 ms, including zero or a negative wait, makes a single attempt, so
 // you can pass time.Until(deadline) directly. The maximum is ten years. The wait also
 // limits round trips to Redis, except that the first attempt may take 200 ms, including
-// the time to connect. A client's first acquire also gets the time of its extra round
-// trips, up to a second. A short wait therefore acquires a free lock, unless Redis is very
-// distant. The context limits that attempt too.
+// the time to connect. A client's first acquire on a cluster also gets the time of its extra
+// round trip. A short wait therefore acquires a free lock, unless Redis is very distant. The
+// context limits that attempt too.
 //
 // The time of a grace period (see [WithFailoverGrace]) does not count toward the wait, and a
 // single attempt is repeated after it. A call can therefore return that much later, by at

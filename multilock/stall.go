@@ -27,9 +27,9 @@ const replyMargin = 100 * time.Millisecond
 // with the given latency. An acquire can take a PING and a retry besides its own round trip.
 // The limit doubles with each back-off, so that a wrong estimate cannot cause a livelock.
 func (a *acquisition) replyLimit(latency time.Duration) time.Duration {
-	if latency == 0 { // a new client has no estimate yet, and its first acquire takes three round trips
+	if latency == 0 { // a new client has no estimate yet, but one reply shows its distance
 		for _, c := range a.Claims {
-			_, roundTrip := c.Lock.Engine().Backend.Topology.Preparation()
+			roundTrip := c.Lock.Engine().Backend.Sender.Distance(c.Lock.Resource().Key)
 			latency = max(latency, roundTrip)
 		}
 	}

@@ -32,7 +32,7 @@ func worthWaiting(grace *script.RecoveryError, deadline time.Time) (time.Duratio
 		return left, true
 	}
 	left = min(left, receiptWindow-time.Since(grace.Since))
-	return left, left > 0 && grace.AwaitsReceipt.Load()
+	return left, left > 0 && grace.AwaitsReceipt
 }
 
 // Locks are what a call acquires.

@@ -23,7 +23,7 @@ func (b *Backend) watchGrace(marker string, grace *script.RecoveryError) {
 		args = append(args, "server", server)
 	}
 	b.Warn("Redis may have lost locks in a restart, failover or flush; new locks wait for the failover grace period", args...)
-	if !b.Confirmer.AwaitsReceipt(marker) {
+	if !grace.AwaitsReceipt {
 		return
 	}
 	go func() { // ends after receiptWindow, or with Close; the Redis client's timeouts bound FetchReceipt

@@ -101,6 +101,9 @@ func (p *PublishMode) Command() string {
 	return p.command
 }
 
+// BestGuess is Command for a release that cannot wait. If the command is unknown, it is both.
+func (p *PublishMode) BestGuess() string { return cmp.Or(p.Command(), publishBoth) }
+
 // Resolve returns the publish command. If there is a provisional or final command, it
 // behaves like ReleaseCommand. Otherwise it waits for a probe until ctx is done, stop is
 // closed or ReplyTimeout has passed. One successful probe serves all later calls.
@@ -128,23 +131,25 @@ func (p *PublishMode) ResolveAsync() {
 // maxReleaseDelay limits how long a release waits for a probe.
 const maxReleaseDelay = 100 * time.Millisecond
 
-// ReleaseCommand returns the command for a release that is about to be sent. The acquire
-// has already obtained at least a provisional command. If the mode is not resolved,
-// ReleaseCommand waits up to maxReleaseDelay for a probe, unless one has just failed, and
-// falls back to the provisional command.
+// ReleaseCommand returns the command for a release that is about to be sent. If the mode is not
+// resolved, it waits for a probe, unless one has just failed, and falls back to BestGuess. It
+// waits for maxReleaseDelay, or for probeInterval if there is no provisional command.
 func (p *PublishMode) ReleaseCommand() string {
 	if p.Resolved.Load() {
 		return p.command
 	}
 	p.mu.Lock()
-	command, wait := p.command, time.Now().After(p.nextProbe)
+	limit, wait := maxReleaseDelay, time.Now().After(p.nextProbe)
+	if p.command == "" {
+		limit = probeInterval
+	}
 	p.mu.Unlock()
 	if wait {
-		if resolved, err := p.awaitProbe(context.Background(), nil, maxReleaseDelay); err == nil {
+		if resolved, err := p.awaitProbe(context.Background(), nil, limit); err == nil {
 			return resolved
 		}
 	}
-	return command
+	return p.BestGuess()
 }
 
 const (
@@ -159,8 +164,8 @@ const (
 // that an unresponsive server cannot block a caller whose context is done. p.mu must be
 // held.
 //
-// A cluster client may have sent the running probe to a frozen node, and no acquire can begin
-// without a command. It therefore starts another when the returned channel is ready. go-redis
+// A cluster client may have sent the running probe to a frozen node, and calls are waiting for
+// its command. It therefore starts another when the returned channel is ready. go-redis
 // sends commands without a key to one master after another, and the others follow the channel.
 func (p *PublishMode) startProbe() (overdue <-chan time.Time) {
 	severalNodes := p.command == "" && p.topology.HasNodes()
@@ -371,8 +376,8 @@ func (p *PublishMode) permittedWays(ctx context.Context) (ways pubsub.Ways, err 
 	return cmp.Or(ways, pubsub.Both), nil
 }
 
-// awaitMode returns Topology.Mode, and whether the probe has succeeded. It may wait up to
-// maxReleaseDelay.
+// awaitMode returns Topology.Mode, and whether the probe has succeeded. It may wait like
+// ReleaseCommand.
 func (p *PublishMode) awaitMode() (mode string, known bool) {
 	p.ReleaseCommand()
 	if !p.Resolved.Load() {

@@ -14,23 +14,17 @@ import (
 // if the wait is shorter. A short wait would otherwise refuse a free lock.
 const FirstAttemptLimit = 200 * time.Millisecond
 
-// maxPreparation limits the time that the preparation of all clients adds to a first attempt.
-const maxPreparation = time.Second
-
-// maxHelloTrips limits the time that a client's HELLO adds to a first attempt, in round trips.
-// If the application has opened only one connection, HELLO needs another, and so follows the
-// handshakes of TCP, TLS and go-redis.
-const maxHelloTrips = 4
+// maxExtraTrips limits the time that the extra round trips of new clients add to a first attempt.
+const maxExtraTrips = time.Second
 
 // A Wait is the context of a call's limited wait. Unlike that of context.WithTimeout, its
 // deadline can move, and it starts its timer only when something waits for it. Most
 // acquisitions end with their first reply, and the timer would be a tenth of their cost.
 //
 // A wait may be too short for the first attempt. It therefore lasts for at least
-// FirstAttemptLimit until EndFirstAttempt is called. A client's first acquire follows two other
-// round trips (see script.Topology.Preparation) and a concurrent HELLO. The first attempt gets
-// their time in addition, but only once Redis has replied to those round trips, so that a server
-// that is down adds no time.
+// FirstAttemptLimit until EndFirstAttempt is called. A client's first acquire may need a second
+// round trip, as on a cluster (see script.Confirmer.ExtraTrip). The attempt then gets the time of
+// the first one in addition. A server that is down thus adds no time.
 //
 // The time of a grace period does not count; see grace.go. The Wait looks for one only when it
 // sets its timer, or is asked for its deadline after the first attempt.
@@ -42,7 +36,7 @@ type Wait struct {
 	callEnd    time.Time // the parent's deadline, or zero; the timer must not call the parent
 	start      time.Time
 	wait       time.Duration
-	unprepared []*script.Topology
+	unprepared []*script.Confirmer
 	attempted  atomic.Bool
 	prolonged  atomic.Int64 // the least duration; see Prolong
 	discounted atomic.Int64 // the duration with its grace periods, or 0
@@ -65,8 +59,8 @@ func NewWait(parent context.Context, wait time.Duration, locks Locks, clients ..
 	w := &Wait{parent: parent, start: time.Now(), wait: wait, locks: locks}
 	w.callEnd, _ = parent.Deadline()
 	for _, b := range clients {
-		if b.Confirmer.Grace > 0 && !b.Topology.IsPrepared() && !slices.Contains(w.unprepared, b.Topology) {
-			w.unprepared = append(w.unprepared, b.Topology)
+		if b.Confirmer.MayNeedExtraTrip() && !slices.Contains(w.unprepared, b.Confirmer) {
+			w.unprepared = append(w.unprepared, b.Confirmer)
 		}
 	}
 	return w
@@ -78,15 +72,11 @@ func (w *Wait) limit() time.Duration {
 	if w.attempted.Load() {
 		return wait
 	}
-	// Several clients may prepare one after another, but usually do so concurrently. Adding up
-	// their waits for HELLO too would mostly prolong a call that another server stalls.
-	var sum, slowest time.Duration
-	for _, t := range w.unprepared {
-		first, second := t.Preparation()
-		sum += first + second
-		slowest = max(slowest, first+second+min(t.HelloWait(), maxHelloTrips*second))
+	var extra time.Duration
+	for _, f := range w.unprepared {
+		extra += f.ExtraTrip()
 	}
-	return max(wait, FirstAttemptLimit) + min(max(sum, slowest), maxPreparation)
+	return max(wait, FirstAttemptLimit) + min(extra, maxExtraTrips)
 }
 
 // started returns the context that the timer cancels, and starts that if necessary.

@@ -285,7 +285,7 @@ func (c *Client) Repetition(server string) func() bool {
 // refused each.
 func (c *Client) repeat(batches [][]pastRelease) (done bool) {
 	freed := 0 // without those with a minimum hold time, whose reply does not show it
-	op := func(p pastRelease) script.Op { return p.op(c.Backend.PublishMode.Command()) }
+	op := func(p pastRelease) script.Op { return p.op(c.Backend.PublishMode.BestGuess()) }
 	count := func(_ pastRelease, reply script.Reply) {
 		if decoded, _ := DecodeRelease(reply); decoded.Released && !decoded.PassedOn {
 			freed++

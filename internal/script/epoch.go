@@ -73,8 +73,7 @@ func (f *Confirmer) recordEpoch(w *Witness, r reading) *sighting {
 	var isNewPeriod bool
 	if r.grace > 0 {
 		f.hadGrace.Store(true)
-		s.grace, isNewPeriod = p.beginRecovery(max(f.Grace-r.grace, 0), r.grace, true)
-		s.grace.AwaitsReceipt.Store(r.awaitsReceipt)
+		s.grace, isNewPeriod = p.beginRecovery(max(f.Grace-r.grace, 0), r.grace, RecoveryError{Grace: true, AwaitsReceipt: r.awaitsReceipt})
 		s.granting = ""
 		if previous := f.latestSighting(p); previous != nil {
 			s.granting = previous.granting

@@ -60,6 +60,17 @@ func (k *check) isSameServer() bool {
 	return k.seen != nil && k.seen.churn == f.churn(p) && (f.topology.nodes == nil || f.topology.routesTo(p.node, p.marker))
 }
 
+// MayNeedExtraTrip reports whether the client has yet to learn how an acquire can share its round
+// trip with the check.
+func (f *Confirmer) MayNeedExtraTrip() bool {
+	t := f.topology
+	return f.Grace > 0 && !f.sharingWorks.Load() && t.hooks.Load() == pipelinesUnchecked && t.hidesServers() == nil
+}
+
+// ExtraTrip returns how long the latest acquire had taken when its check required another round
+// trip, or 0.
+func (f *Confirmer) ExtraTrip() time.Duration { return time.Duration(f.extraTrip.Load()) }
+
 // processChecked builds commands, and sends them with a check of p. It leaves a verdict on them
 // unless they can be trusted.
 func (f *Confirmer) processChecked(ctx context.Context, p *primary, commands []*command, isNearby func() bool) {
@@ -102,9 +113,12 @@ func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) 
 		return f.judgeCheck(ctx, k, c.cutCheckReply(), []*command{c}), true
 	case err == nil, errors.Is(err, redis.Nil): // the acquires were skipped
 	case redis.HasErrorPrefix(err, "NOPERM"):
+		f.extraTrip.Store(int64(time.Since(c.items[0].call.Sent)))
 		c.rebuild(ctx, f.program)
 		if process(ctx, k.server.to, c); wasExecuted(c) { // so it was the marker's key
+			f.sharingFails.Store(true)
 			f.doWithoutMarker(k.server)
+			f.topology.checkHooksInBackground(k.route)
 		}
 	case isReply(err) && containsAny(err, crossSlotReplies):
 		f.sharingFails.Store(true)
@@ -148,8 +162,10 @@ func (f *Confirmer) processWithSeparateCheck(ctx context.Context, k *check, comm
 		if !slices.ContainsFunc(commands, hasGranted) {
 			return verdict{}
 		}
+		first := commands[0].items[0]
+		f.extraTrip.Store(int64(time.Since(first.call.Sent)))
 		process(ctx, p.to, c)
-		t.checkHooksInBackground(p.marker)
+		t.checkHooksInBackground(first.key())
 	}
 	switch {
 	case wasExecuted(c) && !plain:

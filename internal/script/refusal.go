@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -61,10 +60,9 @@ func (p *primaryState) refusalAfter(s *sighting) (r refusal) {
 // grace period.
 type RecoveryError struct {
 	// Since is when the client learned of the pause. Until is when the pause ends at the latest.
-	Since, Until time.Time
-	Grace        bool
-
-	AwaitsReceipt atomic.Bool // the grace period may end early; see receipt.go
+	Since, Until  time.Time
+	Grace         bool
+	AwaitsReceipt bool // the grace period may end early; see receipt.go
 
 	ended *signal // shared by the errors of one pause; may be nil
 }
@@ -121,11 +119,12 @@ func GraceOf(err error) (grace *RecoveryError) {
 }
 
 // beginRecovery records that the server's pause has run for age, and ends after left. If it
-// began before the previous one ended, it continues that one.
-func (p *primaryState) beginRecovery(age, left time.Duration, grace bool) (e *RecoveryError, isNew bool) {
+// began before the previous one ended, it continues that one. kind has its boolean fields.
+func (p *primaryState) beginRecovery(age, left time.Duration, kind RecoveryError) (e *RecoveryError, isNew bool) {
 	for {
 		now, previous := time.Now(), p.recovery.Load()
-		e = &RecoveryError{Since: now, Until: now.Add(left), Grace: grace, ended: &signal{closed: make(chan struct{})}}
+		e = &RecoveryError{Since: now, Until: now.Add(left), Grace: kind.Grace, AwaitsReceipt: kind.AwaitsReceipt}
+		e.ended = &signal{closed: make(chan struct{})}
 		if isNew = previous == nil || !now.Add(-age).Before(previous.Until); !isNew {
 			e.Since = previous.Since
 		}

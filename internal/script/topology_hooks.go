@@ -1,7 +1,5 @@
 package script
 
-import "time"
-
 // A go-redis hook has separate functions for single commands and for pipelines. If it
 // rewrites keys in only one of them, a lock's key would depend on the load, and two
 // clients could hold it under different keys. So scripts are pipelined only after
@@ -46,11 +44,6 @@ func (t *Topology) checkHooksInBackground(key string) {
 		}()
 	}
 }
-
-// Stubs until the waits no longer use them.
-func (t *Topology) IsPrepared() bool                           { return true }
-func (t *Topology) Preparation() (first, second time.Duration) { return 0, 0 }
-func (t *Topology) HelloWait() time.Duration                   { return 0 }
 
 // MayPipeline reports whether scripts that bypass the Sender may be pipelined. Until that
 // is known, it contacts Redis. key is any key that the user may access.

@@ -47,14 +47,25 @@ func firstMarkerAndOtherNode(z *fixture.Cluster) (withMarker, other *redistest.S
 func TestAClusterFailoverStartsAGracePeriodOnlyOnItsShard(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 3, 1)
-	master, client := z.Nodes.MasterOf("orders"), z.Connect(endlessGrace)
+	rdb := z.Nodes.Client(t)
+	rdb.OnNewNode(func(node *redis.Client) {
+		node.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
+			if cmd.Name() == "eval" && len(cmd.Args()) == 3 {
+				return errors.New("no receipt")
+			}
+			return nil
+		}))
+	})
+	master, client := z.Nodes.MasterOf("orders"), z.NewClient(rdb, endlessGrace)
 	z.MustUnlock(z.MustLock(client.RLock("orders")))
 	z.AwaitReplica(master)
 	replica := z.Nodes.ReplicasOf(master)[0]
 	z.ExecOn(replica, "CLUSTER", "FAILOVER")
 	redistest.Eventually(t, fixture.Timeout, "a lock meets the grace period", func() bool {
 		promoted := strings.Contains(replica.Do(z.Ctx(), "INFO", "replication").String(), "role:master")
-		h, err := client.RLock("orders").Lock(z.Ctx(), fixture.SingleAttempt)
+		ctx, cancel := context.WithTimeout(z.Ctx(), time.Minute)
+		defer cancel()
+		h, err := client.RLock("orders").Lock(ctx, fixture.SingleAttempt)
 		if err == nil && promoted {
 			t.Error("got a lock after the promotion, want a grace period")
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/script"
 	shared "github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -320,10 +321,24 @@ func checkEpochMarkers(z *restored) {
 
 	time.Sleep(59 * time.Minute)
 	graced := z.DirectClient(withGracedPrefix).RLock("free")
-	_, err := graced.TryLock(z.Ctx(), time.Second, 0)
-	z.WantError("TryLock during the grace period", err, holdfast.ErrUnavailable)
+	z.WantError("Lock during the grace period", meetGrace(z.Ctx(), graced), holdfast.ErrUnavailable)
 	time.Sleep(time.Minute)
 	z.wantWait(graced, 0, time.Second)
+}
+
+// The stored period continues, and still awaits the same receipt.
+func checkFailoverPeriod(z *restored) {
+	marker := "promoted:" + epochMarker
+	stored := z.RDB.HGet(z.Ctx(), marker, "period").Val()
+	lock := z.DirectClient(withPromotedPrefix).RLock("free")
+	if grace := script.GraceOf(meetGrace(z.Ctx(), lock)); grace == nil || !grace.AwaitsReceipt {
+		z.Errorf("got the grace period %+v, want one that awaits a receipt", grace)
+	}
+	if got := z.RDB.HGet(z.Ctx(), marker, "period").Val(); got != stored || !strings.Contains(got, " EARLIER aaaaaaaaaaaabbbbbbbbbbbb") {
+		z.Errorf("the period: got %q, want %q, with its predecessor and receipt", got, stored)
+	}
+	time.Sleep(time.Hour)
+	z.wantWait(lock, 0, time.Second)
 }
 
 // A granted lock is held for its lease of 1.4 s. Entries that accept a grant and the key

@@ -17,7 +17,7 @@ import (
 )
 
 // currentFormat is the stored format that this version writes.
-const currentFormat = 10
+const currentFormat = 11
 
 var recordAs = flag.String("record", "", "record the current format's snapshot, and name this `commit` in it")
 
@@ -48,6 +48,7 @@ var storedObjects = []struct {
 	{name: "origins of rates", since: 9, write: writeRateOrigins, check: checkRateOrigins},
 	{name: "twins", since: 9, write: writeTwins, check: checkTwins},
 	{name: "a lock delay", since: 10, write: writeLockDelay, check: checkLockDelay},
+	{name: "a period after a failover", since: 11, write: writeFailoverPeriod, check: checkFailoverPeriod},
 }
 
 // This version continues from the keys of every stored format. It also continues from its

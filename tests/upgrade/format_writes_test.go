@@ -187,7 +187,27 @@ func writeEpochMarkers(r *recorder) {
 	graced := r.newClient(withGracedPrefix, holdfast.WithFailoverGrace(time.Hour))
 	r.hold(graced.RLock("survivor"), 1)
 	r.must(r.rdb.Del(r.Context(), "graced:"+epochMarker).Err())
-	_, _ = graced.RLock("refused").TryLock(r.Context(), time.Millisecond, 0)
+	_ = meetGrace(r.Context(), graced.RLock("refused"))
+}
+
+// withPromotedPrefix is like withGracedPrefix, for the marker of writeFailoverPeriod.
+var withPromotedPrefix = holdfast.WithNameMapper(func(name string) string { return "promoted:" + name })
+
+// writeFailoverPeriod writes a grace period of an hour that awaits a receipt, because the marker has
+// named another master.
+func writeFailoverPeriod(r *recorder) {
+	marker := "promoted:" + epochMarker
+	r.must(r.rdb.HSet(r.Context(), marker, "epoch", "EARLIER aaaaaaaaaaaa bbbbbbbbbbbb 0 * 0").Err())
+	r.must(r.rdb.Expire(r.Context(), marker, time.Minute).Err())
+	_ = meetGrace(r.Context(), r.newClient(withPromotedPrefix, holdfast.WithFailoverGrace(time.Hour)).RLock("refused"))
+}
+
+// meetGrace returns the error of a call that does not outlast a grace period.
+func meetGrace(ctx context.Context, l holdfast.Lock) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
+	defer cancel()
+	_, err := l.Lock(ctx)
+	return err
 }
 
 func writeValues(r *recorder) {

@@ -106,9 +106,8 @@ func TestAShortWaitGetsAFreePermitOfARateLimiter(t *testing.T) {
 	})
 }
 
-// Before its first acquire, a client makes two round trips that test the Redis client's hooks,
-// and sends HELLO on another connection. A wait that suffices for the acquires themselves must
-// not fail because of that.
+// A new client has yet to test the Redis client's hooks, and to send HELLO. A wait that suffices
+// for the acquires themselves must not fail because of that.
 func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
@@ -161,26 +160,35 @@ func TestTheFirstCallOfADistantClientGetsAFreeLock(t *testing.T) {
 	}
 }
 
-// A new client's first attempt gets only the extra time that its preparation has taken.
-func TestAStallAfterTheFirstRoundTripsOfAClientGetsNoMoreTime(t *testing.T) {
+// The check follows a cluster client's first acquire. An ACL without the marker refuses both in one
+// call. The first of the two round trips does not count, unless it gets no reply.
+func TestAFirstCallGetsTheTimeOfItsExtraRoundTrip(t *testing.T) {
 	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		const roundTrip = 80 * time.Millisecond
-		z := fixture.New(t)
-		rdb := z.Dial(z.Server.Addr())
-		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
-			if cmds[0].Name() == "evalsha" {
-				time.Sleep(2 * time.Second)
+	for name, connect := range map[string]func(t *testing.T) (*fixture.Env, redis.UniversalClient){
+		"cluster": func(t *testing.T) (*fixture.Env, redis.UniversalClient) {
+			z := fixture.NewOn(t, redistest.StartClusterNode(t))
+			return z, z.ClusterClientBehindProxy(func(o *redis.ClusterOptions) { o.ReadTimeout = -1 })
+		},
+		"ACL": func(t *testing.T) (*fixture.Env, redis.UniversalClient) {
+			z := fixture.New(t)
+			z.Exec("ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all", "~orders*")
+			return z, z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password, o.ReadTimeout = "app", "secret", -1 })
+		},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z, rdb := connect(t)
+			z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders"))) // connects, and loads the scripts
+			time.Sleep(time.Second)
+			z.Server.SetRoundTrip(150 * time.Millisecond)
+			z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders"), holdfast.WithWait(100*time.Millisecond)))
+
+			z.Server.SetRoundTrip(time.Second)
+			start := time.Now()
+			_, err := z.NewClient(rdb).RLock("orders").TryLock(z.Ctx(), 100*time.Millisecond, 0)
+			z.WantError("TryLock", err, holdfast.ErrUnavailable)
+			if got := time.Since(start); got > 2*backend.FirstAttemptLimit {
+				t.Errorf("TryLock: got an error after %v, want no extra time", got)
 			}
-			return send()
-		}))
-		lock := z.NewClient(rdb).RLock("orders")
-		z.Server.SetRoundTrip(roundTrip)
-		start := time.Now()
-		_, err := lock.TryLock(z.Ctx(), 100*time.Millisecond, 0)
-		z.WantError("TryLock", err, holdfast.ErrUnavailable)
-		if got, want := time.Since(start), backend.FirstAttemptLimit+2*roundTrip; got != want {
-			t.Errorf("TryLock: got an error after %v, want it after %v", got, want)
-		}
-	})
+		})
+	}
 }
