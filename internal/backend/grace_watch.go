@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -37,14 +38,50 @@ func (b *Backend) watchGrace(marker string, grace *script.RecoveryError) {
 	}()
 }
 
-// Protection is script.Confirmer.Protection, after a witness if that is needed. It returns the zero
-// time if ctx ends first, or if the witness fails. Concurrent calls for one server do not share
-// their witnesses.
-func (b *Backend) Protection(ctx context.Context, key string) time.Time {
-	until, known := b.Confirmer.Protection(key)
-	if !known {
-		witness := b.Confirmer.ProtectingWitness(key)
-		until = witness.Protection(b.exec(ctx, b.Sender.BackgroundContext, nil, []script.Op{witness.Op()}).Replies[0])
+// witnessTimeout limits the wait for a witness that only decides how a loss is handled.
+const witnessTimeout = 500 * time.Millisecond
+
+// protectionQueries has the callbacks of Protection that await a witness, by server.
+type protectionQueries struct {
+	mu      sync.Mutex
+	waiting map[string][]func(until time.Time)
+}
+
+// Protection calls decide with the result of script.Confirmer.Protection. If that needs a witness,
+// it does so from another goroutine within witnessTimeout, with the zero time after a failure.
+// Concurrent calls for one server share that witness and goroutine.
+func (b *Backend) Protection(key string, decide func(until time.Time)) {
+	if until, known := b.Confirmer.Protection(key); known {
+		decide(until)
+		return
 	}
-	return until
+	q, server := &b.protections, b.Topology.ServerOf(key)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.waiting == nil {
+		q.waiting = map[string][]func(time.Time){}
+	}
+	if q.waiting[server] = append(q.waiting[server], decide); len(q.waiting[server]) > 1 {
+		return
+	}
+	b.Background.Add()
+	go func() { // Close stops it and waits for it
+		defer b.Background.Remove()
+		ctx, cancel := context.WithTimeout(b.Holding, witnessTimeout)
+		defer cancel()
+		witness := b.Confirmer.ProtectingWitness(key)
+		until := witness.Protection(b.sendWitness(ctx, witness))
+		q.mu.Lock()
+		waiting := q.waiting[server]
+		delete(q.waiting, server)
+		q.mu.Unlock()
+		for _, decide := range waiting {
+			decide(until)
+		}
+	}()
+}
+
+// sendWitness returns the reply to w. Unlike Exec, it does not extend the failover watch.
+func (b *Backend) sendWitness(ctx context.Context, w *script.Witness) script.Reply {
+	return b.exec(ctx, b.Sender.BackgroundContext, nil, []script.Op{w.Op()}).Replies[0]
 }

@@ -40,7 +40,7 @@ type leaseCheck struct {
 // would notice. o.mu must be held.
 func (o *Owner) needsCheck() bool {
 	isWatched := func(h *Hold) bool { return h.lifecycle.inUse && h.lifecycle.Err == nil }
-	return !o.fixedLeaseEnd().IsZero() && slices.ContainsFunc(o.holds, isWatched)
+	return !o.missing && !o.fixedLeaseEnd().IsZero() && slices.ContainsFunc(o.holds, isWatched)
 }
 
 // scheduleCheck schedules the next check, or cancels it if none is needed. s is the schedule

@@ -19,9 +19,9 @@ import (
 )
 
 // ordinary lists the bugs that ordinary tests must catch.
-var ordinary = slices.Concat(backlog, cliAddresses, cliProtection, disconnected, errorRules, exclusion, failover, fallbacks,
-	eviction, grace, graceWaits, groups, host, names, observers, options, otherData, policies, ratelimiter, redisClient, stalls, telemetry, waiting, wakeups,
-	withoutPubSub, work)
+var ordinary = slices.Concat(backlog, cliAddresses, cliProtection, disconnected, errorRules, eviction, exclusion, failover,
+	fallbacks, finish, grace, graceWaits, groups, host, names, observers, options, otherData, policies, ratelimiter,
+	redisClient, stalls, telemetry, waiting, wakeups, withoutPubSub, work)
 
 // A Mutation is a deliberate bug.
 type Mutation struct {

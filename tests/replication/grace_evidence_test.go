@@ -231,13 +231,13 @@ func TestAHolderStartsAGracePeriodAfterASlowRestart(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchoverWith(t)
 		first := s.MustLock(s.newProcess().RLock("orders"), holdfast.WithLease(time.Hour))
-		lost := first.Done()
+		first.Done() // the program relies on the hold
 		s.WantError("refusing connections", s.Proxy.Refuse(true), nil)
 		s.Proxy.KillAll()
 		restart(s.Env)
 		time.Sleep(90 * time.Second)
 		s.WantError("accepting connections", s.Proxy.Refuse(false), nil)
-		s.Await(fixture.Grace, "the hold is lost", lost)
+		redistest.Eventually(t, fixture.Grace, "the holder has reached the server", func() bool { return s.Exists(fixture.EpochKey) })
 		wantGrace(s.Env, first, s.DirectClient().RLock("orders").Lock)
 	})
 }
