@@ -129,7 +129,11 @@ func (s *supervisor) forward(sig os.Signal) {
 // watch acts on the state of a job that is still running.
 func (s *supervisor) watch() {
 	if time.Until(trustedUntil(s.Hold)) <= min(s.Grace, s.Lease/2) {
-		s.abort("Redis has not confirmed the renewal of " + s.Name)
+		reason := "Redis has not confirmed the renewal of " + s.Name
+		if holding.IsMissing(s.Hold.(holding.MemberHold)) { // the failover grace period limits the window
+			reason = "lost the lock " + s.Name + " (its key is gone)"
+		}
+		s.abort(reason)
 	}
 	if s.job.exited {
 		s.watchRemaining()
