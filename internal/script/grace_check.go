@@ -80,15 +80,19 @@ func (f *Confirmer) processChecked(ctx context.Context, p *primary, commands []*
 		defer p.witnessing.Add(-1)
 	}
 	var v verdict
-	done := false
-	if c := commands[0]; len(commands) == 1 && !c.isRestore && f.topology.nodes == nil && !f.sharingFails.Load() {
-		v, done = f.processInOneCall(ctx, &check{confirmer: f, server: p, route: c.items[0].key(), seen: seen}, c)
-	} else {
-		buildAll(ctx, f.program, commands)
+	c, refused := commands[0], false
+	shares := f.mayShareCall(commands)
+	if shares {
+		v, refused = f.processInOneCall(ctx, &check{confirmer: f, server: p, route: c.items[0].key(), seen: seen}, c)
 	}
-	if !done {
+	if !shares || refused {
+		buildAll(ctx, f.program, commands)
 		k := &check{confirmer: f, server: p, route: p.marker, seen: seen}
-		v = f.processWithSeparateCheck(ctx, k, commands, seen != nil && !f.readsFail.Load() && isNearby())
+		// A pipeline would bypass a hook that has just refused the single command.
+		v = f.processWithSeparateCheck(ctx, k, commands, !refused, seen != nil && !f.readsFail.Load() && isNearby())
+	}
+	if refused && wasExecuted(c) { // so the marker was the reason
+		f.sharingFails.Store(true)
 	}
 	if v != (verdict{}) {
 		shared := v
@@ -100,9 +104,16 @@ func (f *Confirmer) processChecked(ctx context.Context, p *primary, commands []*
 	}
 }
 
-// processInOneCall sends c together with k, and returns the verdict. done is false if
-// the server has executed nothing, because it does not accept both keys in one call.
-func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) (v verdict, done bool) {
+// mayShareCall reports whether the check of commands goes into their script call. It does not for a
+// duplicate, in case a proxy has closed the connection because of the marker.
+func (f *Confirmer) mayShareCall(commands []*command) bool {
+	c := commands[0]
+	return len(commands) == 1 && !c.isRestore && f.topology.nodes == nil && !f.sharingFails.Load() && !c.items[0].call.verify
+}
+
+// processInOneCall sends c together with k, and returns the verdict. refused means that nothing was
+// executed, perhaps because an ACL, a proxy or a hook does not accept both keys in one call.
+func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) (v verdict, refused bool) {
 	c.buildScript(ctx, f.program, k)
 	process(ctx, k.server.to, c)
 	switch err := c.Err(); {
@@ -110,41 +121,40 @@ func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) 
 		if !f.sharingWorks.Load() {
 			f.sharingWorks.Store(true)
 		}
-		return f.judgeCheck(ctx, k, c.cutCheckReply(), []*command{c}), true
-	case err == nil, errors.Is(err, redis.Nil): // the acquires were skipped
-	case redis.HasErrorPrefix(err, "NOPERM"):
-		f.extraTrip.Store(int64(time.Since(c.items[0].call.Sent)))
-		c.rebuild(ctx, f.program)
-		if process(ctx, k.server.to, c); wasExecuted(c) { // so it was the marker's key
+		reply, found := c.cutCheckReply()
+		if !found && k.witness.Load() != nil { // a hook has changed the keys by which it is recognized
 			f.sharingFails.Store(true)
-			f.doWithoutMarker(k.server)
-			f.topology.checkHooksInBackground(k.route)
 		}
-	case isReply(err) && containsAny(err, crossSlotReplies):
-		f.sharingFails.Store(true)
-		c.rebuild(ctx, f.program)
-		return v, false
-	case IsUnrecognized(interpret(err)) && c.last.written.Load() != 0 && !f.sharingWorks.Load():
-		// A proxy may have its own words for the same refusal, but they are no proof of one.
+		return f.judgeCheck(ctx, k, reply, []*command{c}), false
+	case c.last.written.Load() == 0:
+		refused = c.wasRefusedByHook() && !f.sharingWorks.Load()
+	case errors.Is(err, redis.Nil), !isReply(err), redis.IsAuthError(err), isUnauthenticated(err):
+	case IsUnrecognized(interpret(err)): // a proxy may have its own words, but they prove nothing
 		f.sharingFails.Store(true)
 		c.SetErr(errReplyLost) // the caller sends a duplicate
+	default:
+		refused = ClassOf(err) == Refused
 	}
-	return v, true
+	if refused {
+		f.extraTrip.Store(int64(time.Since(c.items[0].call.Sent)))
+		c.reset()
+	}
+	return v, refused
 }
 
 // cutCheckReply removes the reply to a check from that of the call which it has shared, and returns
 // it. dispatch.lua describes the format.
-func (c *command) cutCheckReply() Reply {
+func (c *command) cutCheckReply() (_ Reply, found bool) {
 	if values, _ := c.Val().([]any); len(values) == 3 && values[0] == "checked" {
 		c.SetVal(values[1])
-		return parseReply(values[2])
+		return parseReply(values[2]), true
 	}
-	return parseReply(int64(0))
+	return parseReply(int64(0)), false
 }
 
 // processWithSeparateCheck sends commands, and then k as a command of its own, which is an HGET if
 // plain is set. It returns the verdict.
-func (f *Confirmer) processWithSeparateCheck(ctx context.Context, k *check, commands []*command, plain bool) verdict {
+func (f *Confirmer) processWithSeparateCheck(ctx context.Context, k *check, commands []*command, mayPipeline, plain bool) verdict {
 	t, p := f.topology, k.server
 	c := &command{isCheck: true}
 	if plain {
@@ -154,7 +164,7 @@ func (f *Confirmer) processWithSeparateCheck(ctx context.Context, k *check, comm
 		c.items = []item{{op: &Op{Script: checkScript, Keys: []string{p.marker}, Args: []any{k}}}}
 		c.build(ctx, f.program)
 	}
-	if all := append(commands, c); t.pipelines(all) {
+	if all := append(commands, c); mayPipeline && t.pipelines(all) {
 		t.processAll(ctx, p.to, all)
 		all[len(commands)] = nil // the worker reuses the array
 	} else {

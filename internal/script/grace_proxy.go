@@ -21,7 +21,7 @@ func (w *Witness) resolveDoubt() {
 	f.probeOnce.Do(func() {
 		defer f.probed.Store(true)
 		routes := []string{w.route, w.server.sighting.Load().route}
-		_, _ = f.topology.probeAndLearn(f.topology.rdb, &keySpace{like: w.route}, routes) // it records any proxy
+		_, _ = f.topology.probeAndLearn(w.server.to, &keySpace{like: w.route}, routes) // it records any proxy
 	})
 }
 

@@ -29,10 +29,16 @@ func isLoneCall(commands []*command) bool {
 // process sends commands that need no check.
 func (s *Sender) process(ctx context.Context, to processor, commands []*command) {
 	followsAcquire := func(it item) bool { return it.op.releases || it.op.renews }
-	if s.acquiredInPipeline.Load() && slices.ContainsFunc(commands[0].items, followsAcquire) && s.Topology.pipelines(commands) {
-		s.Topology.processPipeline(ctx, to, commands)
-	} else {
+	c := commands[0]
+	if len(commands) > 1 || !s.acquiredInPipeline.Load() || !slices.ContainsFunc(c.items, followsAcquire) || !s.Topology.pipelines(commands) {
 		s.Topology.processAll(ctx, to, commands)
+		return
+	}
+	// A breaker for pipelines may have opened since the acquire. Both operations are idempotent.
+	if s.Topology.processPipeline(ctx, to, commands); c.wasRefusedByHook() {
+		c.reset()
+		c.build(ctx, s.program)
+		process(ctx, to, c)
 	}
 }
 
@@ -80,7 +86,8 @@ func processEach(ctx context.Context, to processor, commands []*command) {
 
 // processPipeline sends commands as a pipeline, even if there is only one.
 func (t *Topology) processPipeline(ctx context.Context, to processor, commands []*command) {
-	if t.nodes == nil || !isLoneCall(commands) {
+	// A hook would rewrite the keys of a resent command again.
+	if t.nodes == nil || !isLoneCall(commands) || t.keysRewritten.Load() {
 		pipeline(ctx, to, commands)
 		t.explainHangUp(commands)
 		return

@@ -2,7 +2,10 @@ package replication
 
 import (
 	"context"
+	"encoding"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -306,5 +309,98 @@ func TestTheErrorAfterAFlushNamesTheOptionForTests(t *testing.T) {
 		defer cancel()
 		_, err := z.Lock.Lock(ctx)
 		z.WantRefusal("Lock", err, "WithFailoverGrace(0)")
+	})
+}
+
+// Each of these accepts the lock and the marker, but not in one script call.
+func TestLocksAreProtectedWhereTheCheckCannotShareTheirCall(t *testing.T) {
+	t.Parallel()
+	// refusing imitates a proxy, whose error follows the write.
+	refusing := func(err error) redistest.Hook {
+		return redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			args := cmds[0].Args()
+			if fmt.Sprint(args[len(args)-1]) != "rlock.acquire" || !slices.Contains(args, fixture.EpochKey) {
+				return send()
+			}
+			_, _ = args[len(args)-1].(encoding.BinaryMarshaler).MarshalBinary()
+			cmds[0].SetErr(err)
+			return err
+		})
+	}
+	for name, c := range map[string]struct {
+		rules []any
+		hook  redistest.Hook
+	}{
+		"an ACL selector":     {rules: []any{"~app:*", "(~" + fixture.EpochKey + " +@all)"}},
+		"a known refusal":     {hook: refusing(fixture.ErrorReply("ERR Cross-slot queries are not supported"))},
+		"an unknown error":    {hook: refusing(fixture.UnknownError)},
+		"a closed connection": {hook: refusing(io.EOF)},
+		"a hook that prefixes only the first key": {hook: fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
+			if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
+				args[3] = fmt.Sprint("p:", args[3])
+			}
+			return nil
+		})},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			if c.rules == nil {
+				c.rules = []any{"~*"}
+			} else {
+				redistest.NeedRedis(t, 7, 0, "ACL selectors")
+			}
+			z.Exec(append([]any{"ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all"}, c.rules...)...)
+			connect := func() holdfast.Lock {
+				rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "app", "secret" })
+				rdb.AddHook(c.hook)
+				lock := z.NewClient(rdb).RLock("app:orders")
+				for range 2 {
+					z.MustUnlock(z.MustLock(lock, fixture.SingleAttempt))
+				}
+				return lock
+			}
+			holder, rival := connect(), connect()
+			first := z.MustLock(holder)
+			z.Exec("FLUSHALL")
+			wantGrace(z, first, rival.Lock)
+		})
+	}
+}
+
+func TestALockWorksWithAHookThatRefusesTheMarker(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		rdb := z.Dial(z.Server.Addr())
+		rdb.AddHook(redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+			if slices.Contains(cmd.Args(), fixture.EpochKey) {
+				return errors.New("a key of another tenant")
+			}
+			return next(ctx, cmd)
+		}})
+		lock := z.NewClient(rdb).RLock("orders")
+		for range 3 {
+			z.MustUnlock(z.MustLock(lock, fixture.SingleAttempt))
+		}
+	})
+}
+
+func TestABreakerForPipelinesStrandsNoHeldLock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.NewOn(t, redistest.StartClusterNode(t))
+		var open atomic.Bool
+		rdb := z.ClusterClientBehindProxy()
+		rdb.AddHook(redistest.Hook{Pipeline: func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if open.Load() {
+				return errors.New("the breaker is open")
+			}
+			return next(ctx, cmds)
+		}})
+		client := useServer(z, z.NewClient(rdb))
+		time.Sleep(time.Second)
+		h := z.MustLock(client.RLock("orders"))
+		open.Store(true)
+		time.Sleep(time.Minute)
+		z.MustUnlock(h)
+		z.WantNoKeys("orders")
 	})
 }
