@@ -22,6 +22,8 @@ const (
 	checkBound     = "bound"     // an overlap after data loss was too long
 	checkToken     = "token"     // a fencing token did not increase
 	checkMinHold   = "minhold"   // a minimum hold time was cut short
+	checkFinish    = "finish"    // a hold whose lock was missing lasted too long
+	checkEarlyEnd  = "early"     // a grace period ended early without proof
 	checkLatch     = "latch"     // a latch opened too early
 )
 
@@ -46,6 +48,7 @@ type analysis struct {
 	countDowns map[string][]int64       // times, by latch
 	faults     []event                  // the events of kindFault, except hostFaults
 	exports    map[string][]event       // the events of kindExport, by lock
+	epochs     map[string]*epochRecord  // by name
 	stop       int64                    // when the workers were stopped
 	deaths     map[string][]int64       // times, by worker
 	freezes    []span                   // when a process or server was unresponsive
@@ -74,6 +77,7 @@ func analyze(r round, events []event) *analysis {
 		byOwner: map[string][]event{}, deaths: map[string][]int64{}, exports: map[string][]event{},
 		stats: newStats(r),
 	}
+	a.indexEpochs()
 	a.indexEvents()
 	a.findOverlaps()
 	if !a.Lossy { // lost acquires let a semaphore exceed its size
@@ -98,6 +102,10 @@ func analyze(r round, events []event) *analysis {
 		a.findLeaks()
 	}
 	a.findUntrustedGrants()
+	if a.reliesOnGrace() { // elsewhere, faults hide replies from the client or from the history
+		a.findLateFinishes()
+		a.findUnprovenEnds()
+	}
 	if a.Failover {
 		a.countRecoveries()
 	} else if !a.Planned { // a failover loses queue entries
@@ -169,6 +177,9 @@ func (a *analysis) indexEvents() {
 func sentKey(e event) string { return fmt.Sprint(e.Worker, e.Verb, e.Owner, e.Count, e.Call) }
 
 func (a *analysis) addOperation(e event) {
+	if epoch := a.epochs[e.What]; epoch != nil && epoch.endAsked != 0 { // it may have ended early
+		e.GraceEnd = min(e.GraceEnd, epoch.endAsked)
+	}
 	a.ops[e.Lock] = append(a.ops[e.Lock], e)
 	a.byOwner[e.Owner] = append(a.byOwner[e.Owner], e)
 	if strings.HasSuffix(e.Verb, ".renew") {

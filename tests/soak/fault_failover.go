@@ -23,6 +23,9 @@ const (
 	flushed            = "primary flushed"
 	quorumEmptied      = "servers of five restarted empty"
 	waitForbidden      = "WAIT forbidden"
+
+	handedOver           = "primary handed over"
+	flushedAndHandedOver = "primary flushed and handed over"
 )
 
 // shardLosses may lose data that a primary has acknowledged. They keep the conditions of
@@ -62,6 +65,17 @@ var shardFaults = []fault{
 	faultNamed(serverFaults, "CLIENT KILL pubsub"),
 }
 
+// handovers are lossless failovers, for the round "handover". The second one interrupts the grace
+// period of a flush.
+var handovers = []fault{
+	onShard(handedOver, (*outage).handOver),
+	onShard(flushedAndHandedOver, func(o *outage) {
+		o.send(o.primary, "FLUSHALL")
+		o.sleep(600*time.Millisecond, 1200*time.Millisecond)
+		o.handOver()
+	}),
+}
+
 // safeSlotMove waits for the recovery delay first: a slot that leaves a node sooner after
 // a loss escapes the delay.
 var safeSlotMove = fault{"slot move", graceUnavailable, func(f *injector) (scope, error) {
@@ -82,10 +96,10 @@ var quorumLosses = []fault{
 	}},
 }
 
-// failoverFaults returns the faults of the servers in a failover round. One that fails
-// leaves the servers in an unknown state, and returns errStuck.
-func failoverFaults(topology string) []fault {
-	faults := slices.Concat(shardLosses, shardFaults)
+// failoverFaults returns the faults of the servers in a failover round, and more. One that
+// fails leaves the servers in an unknown state, and returns errStuck.
+func failoverFaults(topology string, more ...fault) []fault {
+	faults := slices.Concat(shardLosses, shardFaults, more)
 	switch topology {
 	case "quorum":
 		faults = slices.Concat(quorumLosses, quorumFaults[2:]) // the first two are restarts, too
@@ -106,7 +120,7 @@ func failoverFaults(topology string) []fault {
 
 // losesData reports whether a fault of a failover round may lose data.
 func losesData(name string) bool {
-	return faultNamed(shardLosses, name).name != "" || faultNamed(quorumLosses, name).name != ""
+	return faultNamed(shardLosses, name).name != "" || faultNamed(quorumLosses, name).name != "" || name == flushedAndHandedOver
 }
 
 // recoveryLimit is how long a fault of a shard may take, including the recovery.
@@ -199,6 +213,25 @@ func (o *outage) killWithout(c nodeAction, replicas ...*redistest.Server) {
 	o.failOver(promotion(o.chance(0.5)))
 	o.rejoin(o.replicas[1:]...)
 	o.step(func() error { return o.deployment.restartEmpty(o.primary, o.successor()) })
+}
+
+// handOver replaces the primary without a loss, by CLUSTER FAILOVER or FAILOVER. The sentinels
+// learn of the latter from a failover of their own, which finds the successor promoted.
+func (o *outage) handOver() {
+	if o.deployment.cluster != nil {
+		o.step(func() error { return eventually(o.limit, func() error { return o.promote(o.limit, o.successor()) }) })
+		return
+	}
+	o.prepare()
+	o.send(o.primary, "FAILOVER", "TO", "127.0.0.1", o.successor().Port)
+	o.step(func() error {
+		return eventually(o.limit, func() error { return expectReplicationField(o.limit, o.primary, "master_link_status", "up") })
+	})
+	o.step(func() error {
+		return eventually(o.limit, func() error {
+			return errors.Join(o.startFailover(o.limit, o.primary), expectSentinelPrimary(o.limit, o.deployment.sentinel.Sentinels[0], o.successor()))
+		})
+	})
 }
 
 // freeze stops the primary until it has been replaced. It then executes the commands

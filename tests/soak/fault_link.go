@@ -148,7 +148,7 @@ func (r *runner) recordCommandFault(worker string, e faultproxy.Event) {
 		line.What += " of a subscription"
 	}
 	words := append([]string{e.Name}, e.Args...)
-	if isWitnessEval(words) {
+	if isWitnessEval(words) || isEpochCheck(words) {
 		line.Verb = verbWitness
 	} else if isEpochRead(words) {
 		line.Verb = verbEpochRead

@@ -79,6 +79,8 @@ func (r *runner) injectedEnough(schedules map[string][]fault) bool {
 func (r *runner) schedules() map[string][]fault {
 	schedules := map[string][]fault{"link": linkFaults, "worker": workerFaults}
 	switch {
+	case r.reliesOnGrace():
+		schedules["server"] = failoverFaults(r.Topology, handovers...)
 	case r.Failover:
 		schedules["server"] = failoverFaults(r.Topology)
 	case r.Planned:

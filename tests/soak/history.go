@@ -39,6 +39,7 @@ const (
 	kindCountDown     eventKind = "counted" // a task counted its latch down
 	kindPause         eventKind = "pause"   // a confirmation failed, or a recovery delay ran
 	kindGrace         eventKind = "grace"   // a witness showed a failover grace period
+	kindEpoch         eventKind = "epoch"   // a worker first saw an epoch, or (Value 1) the end of its period
 	kindExport        eventKind = "export"  // the export of its span delayed an acquire's return
 )
 
@@ -73,13 +74,14 @@ type event struct {
 	Entry string `json:"entry,omitempty"` // the waiter's entry in the advisory queue
 	queueStatus
 
-	What  string `json:"what,omitempty"`  // the name of a fault, leak or measurement
+	What  string `json:"what,omitempty"`  // the name of a fault, leak, measurement or epoch
 	Grace int64  `json:"tail,omitempty"`  // how long after its end a fault still explains a stall
 	Round *round `json:"round,omitempty"` // for kindRound
 	Value int64  `json:"value,omitempty"`
 
-	replyIndex int // the index of an operation's reply within that of its command
-	part       int // its part of a batch operation's reply, from 1; 0: the whole reply
+	marker     string // the key of a witness
+	replyIndex int    // the index of an operation's reply within that of its command
+	part       int    // its part of a batch operation's reply, from 1; 0: the whole reply
 }
 
 // A queueStatus is what the reply to an acquire or a check reports of the advisory queue.

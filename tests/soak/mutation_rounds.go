@@ -207,7 +207,8 @@ var libraryMutationRounds = []mutationRound{
 	},
 }
 
-// graceMutationRounds show that the round "grace" depends on the grace period.
+// graceMutationRounds show that the rounds "grace" and "handover" depend on the grace
+// period and its rules.
 var graceMutationRounds = []mutationRound{
 	{
 		name:     "no grace period by default",
@@ -220,6 +221,18 @@ var graceMutationRounds = []mutationRound{
 			Faults: []string{"kill -9"}, FaultInterval: 2 * time.Second,
 		},
 		caughtBy: []string{checkWindow},
+	}, {
+		name:     "a missing hold outlasts the grace period",
+		round:    graceRound("sentinel").withFaults(10*time.Second, restartedEmpty),
+		caughtBy: []string{checkFinish},
+	}, {
+		name:     "a grace period ends early without a receipt",
+		round:    graceRound("sentinel").withFaults(10*time.Second, restartedStale),
+		caughtBy: []string{checkEarlyEnd},
+	}, {
+		name:     "a lossless failover ends an earlier grace period",
+		round:    graceRound("sentinel").withFaults(10*time.Second, flushedAndHandedOver),
+		caughtBy: []string{checkEarlyEnd},
 	},
 }
 

@@ -23,6 +23,8 @@ type observer struct {
 	delay    time.Duration
 
 	graceEnds sync.Map // by the value of an epoch marker; see recordGrace
+	epochs    sync.Map // the epochs and ends of periods that have been recorded
+	latest    sync.Map // a markerValue by the key of each marker
 }
 
 func (o *observer) hook() redis.Hook {
@@ -84,13 +86,12 @@ func (o *observer) afterReply(ops []event, cmd redis.Cmder, err error, v confirm
 	at := now()
 	var replies []any
 	if value, ok := cmd.(interface{ Val() any }); ok && (err == nil || wasRead(value.Val())) {
-		args := cmd.Args()
 		err = nil // a later reply of the same pipeline may have been lost
-		replies = splitReplies(value.Val(), len(args) > 0 && fmt.Sprint(args[len(args)-1]) == "")
+		replies = repliesOf(cmd)
 	}
 	for _, op := range ops {
 		if op.Verb == verbWitness && op.replyIndex < len(replies) {
-			o.recordGrace(replies[op.replyIndex], op.Call)
+			o.recordGrace(op.marker, replies[op.replyIndex], op.Call)
 		}
 		if op.Lock == "" {
 			continue
@@ -113,6 +114,13 @@ func (o *observer) afterReply(ops []event, cmd redis.Cmder, err error, v confirm
 		o.markUntrusted(&op, v)
 		o.recorder.add(op)
 	}
+}
+
+// repliesOf returns the reply to each operation of a command.
+func repliesOf(cmd redis.Cmder) []any {
+	args := cmd.Args()
+	own, _ := cutCheck(replyOf(cmd))
+	return splitReplies(own, len(args) > 0 && fmt.Sprint(args[len(args)-1]) == "")
 }
 
 // wasRead reports whether go-redis has read a complete reply. Otherwise it leaves nil or

@@ -37,12 +37,16 @@ func decodeCommand(words []string) []event {
 	}
 	keys, args := words[3:3+nkeys], words[3+nkeys:]
 	last := len(args) - 1
-	if args[last] != "" {
-		return decodeBatch(0, args[last], keys, args[:last])
+	name, args := args[last], args[:last]
+	if sharesCheck(words) {
+		keys, args = keys[:nkeys-2], args[:last-2]
+	}
+	if name != "" {
+		return decodeBatch(0, name, keys, args)
 	}
 	var ops []event
 	replyIndex := 0
-	for args = args[:last]; len(args) >= 3; {
+	for len(args) >= 3 {
 		k, err1 := strconv.Atoi(args[1])
 		n, err2 := strconv.Atoi(args[2])
 		if err1 != nil || err2 != nil || k > len(keys) || 3+n > len(args) {
@@ -55,10 +59,12 @@ func decodeCommand(words []string) []event {
 	return ops
 }
 
-// The verbs of the witness and of a read of the epoch marker. They concern no lock.
+// The verbs of the witness, of the check that follows acquires, and of a plain read of the
+// epoch marker. They concern no lock.
 const (
-	verbWitness   = "server.identify"
-	verbEpochRead = "epoch.read"
+	verbWitness    = "server.identify"
+	verbEpochCheck = "server.check"
+	verbEpochRead  = "epoch.read"
 )
 
 // witnessWords is the length of the command that sends internal/script/witness without
@@ -67,6 +73,18 @@ const witnessWords = 5
 
 func isWitnessEval(words []string) bool {
 	return len(words) == witnessWords && strings.EqualFold(words[0], "eval") && strings.HasPrefix(words[3], recoveryMarker)
+}
+
+// sharesCheck reports whether a script call ends with the check of its acquires.
+func sharesCheck(words []string) bool { return len(words) > 8 && words[len(words)-2] == verbEpochCheck }
+
+// cutCheck splits the reply to such a call into its own and that of the check, which is omitted
+// if the marker is unchanged.
+func cutCheck(reply any) (own, check any) {
+	if list, _ := reply.([]any); len(list) == 3 && list[0] == "checked" {
+		return list[1], list[2]
+	}
+	return reply, int64(0)
 }
 
 // A reading is the part of the reply to a witness that the checks need.
@@ -138,6 +156,8 @@ func decodeOperation(verb string, keys, args []string) event {
 	number := func(i int) int64 { n, _ := strconv.ParseInt(args[i], 10, 64); return n }
 	e := event{Verb: verb}
 	switch {
+	case verb == verbWitness && len(keys) > 0:
+		e.marker = keys[0]
 	case verb == "advisory.guard" && len(args) > 1:
 		e = decodeOperation(args[0], keys, args[1:])
 	case verb == "semaphore.twin" && len(args) > 2:

@@ -25,6 +25,7 @@ type confirmation struct {
 
 	checkLost string // why the check for a grace period has no reply
 	graceEnd  int64  // the earliest end of the current grace period, or 0
+	epoch     string // the name of its epoch
 }
 
 // confirmationOf reads the confirmation from the replies to a pipeline.
@@ -85,7 +86,7 @@ func (o *observer) markUntrusted(op *event, v confirmation) {
 	case grants && v.checkLost != "":
 		op.Untrusted = v.checkLost
 	case grants && v.graceEnd != 0 && v.untrusted == "":
-		op.Untrusted, op.GraceEnd = "grace period", v.graceEnd
+		op.Untrusted, op.GraceEnd, op.What = "grace period", v.graceEnd, v.epoch
 	case o.acks == 0 && (o.delay == 0 || !grants):
 	case !v.witnessed:
 		op.Untrusted = "no witness"

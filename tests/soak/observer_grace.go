@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,8 +12,9 @@ import (
 )
 
 // This file follows the failover grace periods of the servers. A client without a recovery
-// delay ends each pipeline of acquires with a check: a witness, or a read of the epoch
-// marker. Holders also send the witness as an operation of the dispatcher.
+// delay follows its acquires with a check, in their script call or in their pipeline. That is
+// a witness, a comparison of the epoch marker with the latest witness, or a plain read of it.
+// Holders also send the witness as an operation of the dispatcher.
 
 // isEpochMarker reports whether a key is the epoch marker of a server.
 func isEpochMarker(key string) bool {
@@ -24,34 +26,84 @@ func isEpochRead(words []string) bool {
 	return len(words) == 3 && strings.EqualFold(words[0], "hget") && isEpochMarker(words[1])
 }
 
-// recordGrace records the grace period that the reply to a witness shows, if any. call is
-// when the witness was sent, so the period lasts at least until the time that is stored.
-func (o *observer) recordGrace(reply any, call int64) {
-	if r, ok := decodeWitness(reply); ok && r.graceLeft > 0 {
+// isEpochCheck reports whether a command is the check in a script call of its own.
+func isEpochCheck(words []string) bool { return len(words) == 6 && words[5] == verbEpochCheck }
+
+// epochName returns the name in the value of an epoch marker.
+func epochName(value string) string {
+	name, _, _ := strings.Cut(value, " ")
+	return name
+}
+
+// A markerValue is the value of an epoch marker in the reply to a witness.
+type markerValue struct {
+	value         string
+	sent, replied int64
+}
+
+// recordGrace records what the reply to a witness shows of the epoch and its grace period. call
+// is when the witness was sent, so the period lasts at least until the time that is stored,
+// unless it ends early.
+func (o *observer) recordGrace(marker string, reply any, call int64) {
+	r, ok := decodeWitness(reply)
+	if !ok || r.epoch == "" {
+		return
+	}
+	if latest, ok := o.latest.Load(marker); !ok || latest.(markerValue).sent < call {
+		o.latest.Store(marker, markerValue{r.epoch, call, now()})
+	}
+	e := event{Kind: kindEpoch, Call: call, Worker: o.worker, Lock: marker, What: epochName(r.epoch)}
+	if strings.HasSuffix(r.epoch, " over") {
+		e.Value = 1
+	}
+	if _, recorded := o.epochs.LoadOrStore(fmt.Sprint(e.What, " ", e.Value), true); !recorded {
+		o.recorder.add(e)
+	}
+	if r.graceLeft > 0 {
 		o.graceEnds.Store(r.epoch, call+int64(r.graceLeft-time.Millisecond)) // Redis rounds
-		o.recorder.add(event{Kind: kindGrace, Call: call, Worker: o.worker, What: r.epoch, Value: int64(r.graceLeft)})
+		e.Kind, e.Value = kindGrace, int64(r.graceLeft)
+		o.recorder.add(e)
 	}
 }
 
-// readCheck adds to v what the check of a pipeline reports about the acquires before it.
+// checkIn returns the marker of the check that a command is or ends with, or "", and the reply
+// to that check.
+func checkIn(cmd redis.Cmder) (marker string, reply any) {
+	words := commandWords(cmd)
+	switch {
+	case isWitnessEval(words), isEpochCheck(words):
+		return words[3], replyOf(cmd)
+	case isEpochRead(words):
+		return words[1], replyOf(cmd)
+	case sharesCheck(words) && wasRead(replyOf(cmd)): // without a reply, it has granted nothing
+		nkeys, _ := strconv.Atoi(words[2])
+		_, reply = cutCheck(replyOf(cmd))
+		return words[1+nkeys], reply // the last key but one
+	}
+	return "", nil
+}
+
+// readCheck adds to v what the check of a round trip reports about the acquires before it.
 // The library trusts them after an error reply, as it would without a grace period.
 func (o *observer) readCheck(v *confirmation, cmds []redis.Cmder, call int64) {
-	at := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool {
-		return isWitness(cmd) || cmd.Name() == "hget" && isEpochRead(commandWords(cmd))
-	})
-	if at < 0 {
+	for _, cmd := range slices.Backward(cmds) {
+		marker, reply := checkIn(cmd)
+		if marker == "" {
+			continue
+		}
+		if err := cmd.Err(); !wasRead(reply) && err != nil && !errors.As(err, new(redis.Error)) {
+			v.checkLost = fmt.Sprint("check: ", err)
+		}
+		value, _ := reply.(string)
+		if r, ok := decodeWitness(reply); ok {
+			value = r.epoch
+			o.recordGrace(marker, reply, call)
+		} else if latest, ok := o.latest.Load(marker); ok && reply == int64(0) && latest.(markerValue).replied < call {
+			value = latest.(markerValue).value // unchanged; a hook cannot see the value that was sent
+		}
+		if end, ok := o.graceEnds.Load(value); ok && now() < end.(int64) {
+			v.graceEnd, v.epoch = end.(int64), epochName(value)
+		}
 		return
-	}
-	reply := replyOf(cmds[at])
-	if err := cmds[at].Err(); !wasRead(reply) && err != nil && !errors.As(err, new(redis.Error)) {
-		v.checkLost = fmt.Sprint("check: ", err)
-	}
-	epoch, _ := reply.(string)
-	if r, ok := decodeWitness(reply); ok {
-		epoch = r.epoch
-		o.recordGrace(reply, call)
-	}
-	if end, ok := o.graceEnds.Load(epoch); ok && now() < end.(int64) {
-		v.graceEnd = end.(int64)
 	}
 }

@@ -224,7 +224,7 @@ func replied(t *testing.T, reply any, args ...any) redis.Cmder {
 // witnessReplying returns a witness with its reply. The times are in milliseconds.
 func witnessReplying(t *testing.T, marker string, age int64, epoch string, graceLeft int64) redis.Cmder {
 	return replied(t, []any{int64(1), "id", int64(0), int64(0), age, epoch, graceLeft, "", int64(0), int64(0)},
-		"eval", "source", 1, marker, 0, 0, 5000, 0, 60000, "token", "name", "", "")
+		"eval", "source", 1, marker, "request")
 }
 
 // The observer trusts a renewal if the witness and WAIT confirm it in the same pipeline.

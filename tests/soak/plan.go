@@ -82,6 +82,18 @@ func graceRound(topology string) round {
 	}
 }
 
+// handoverRound is graceRound with lossless failovers, which may end the grace period early.
+func handoverRound(topology string) round {
+	r := graceRound(topology).withFaults(20*time.Second, handedOver, flushedAndHandedOver)
+	r.Name = "handover"
+	return r
+}
+
+func (r round) withFaults(d time.Duration, faults ...string) round {
+	r.Duration, r.Faults = d, faults
+	return r
+}
+
 // failoverPlan is one cycle of failover rounds. The servers of a quorum have no replicas,
 // so its clients use only the delay.
 func failoverPlan(s settings, cycle int) []round {
@@ -171,7 +183,8 @@ func plan(s settings, cycle int) []round {
 			rounds[i].Duration *= 2
 		}
 	}
-	rounds = slices.Insert(rounds, 0, graceRound([]string{"sentinel", "cluster"}[cycle%2]))
+	topologies := []string{"sentinel", "cluster"}
+	rounds = slices.Insert(rounds, 0, graceRound(topologies[cycle%2]), handoverRound(topologies[(cycle+1)%2]))
 	if s.failover {
 		rounds = nil
 	}

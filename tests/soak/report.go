@@ -86,6 +86,10 @@ func (r *report) printTable(w io.Writer) {
 		row("  untrusted replies", "%d", o.Untrusted)
 	}
 	losses("with the grace period", r.Grace)
+	if r.Grace.Rounds > 0 {
+		row("  missing holds that continued", "%d", r.Grace.Continued)
+		row("  periods that ended early", "%d", r.Grace.EarlyEnds)
+	}
 	losses("with both options", r.Failover)
 	row("Porcupine", "%d histories, %d operations, %d illegal, %d undecided", total.Histories,
 		total.Operations, total.Illegal, total.Undecided)

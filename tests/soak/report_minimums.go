@@ -32,6 +32,8 @@ func (r *report) checkMinimums(s settings) {
 	}
 	require("grace periods after which grants resumed", r.Grace.Resumed, 2)
 	require("holds that ended in a grace period", r.Grace.LostToDataLoss, 1)
+	require("missing holds that continued in a grace period", r.Grace.Continued, 1)
+	require("grace periods that ended early", r.Grace.EarlyEnds, 1)
 	for _, what := range allFaultNames() {
 		require("faults of the type "+what, total.Faults[what], minFaultsPerType)
 	}

@@ -57,6 +57,8 @@ type stats struct {
 	DataLosses         int            `json:"data_losses"`     // faults of a failover round that may lose data
 	Resumed            int            `json:"resumed"`         // those after which a lock was granted before the next
 	LostToDataLoss     int            `json:"forgotten"`       // holds that such a fault ended early
+	Continued          int            `json:"continued"`       // those that a grace period protected for a while
+	EarlyEnds          int            `json:"early_ends"`      // grace periods that a lossless failover ended early
 	Untrusted          int            `json:"unconfirmed"`     // acquires and renewals that succeeded, but must not be trusted
 }
 
@@ -170,6 +172,8 @@ func (s *stats) merge(o stats) {
 	s.DataLosses += o.DataLosses
 	s.Resumed += o.Resumed
 	s.LostToDataLoss += o.LostToDataLoss
+	s.Continued += o.Continued
+	s.EarlyEnds += o.EarlyEnds
 	s.Untrusted += o.Untrusted
 }
 
