@@ -33,8 +33,12 @@
 #   acks           430    6**  0360a41  three nodes, two acknowledgements alone
 #   ack            128    7**  0360a41  two nodes, one acknowledgement alone
 #   grace      183,436   16**           the grace period, with every loss and any client
-#   marked      23,334    2**           the same if every loss leaves a marker
-#   known        9,702    2**           the same if every client knew an earlier epoch
+#   marked      83,904  100*            the same if every loss leaves a marker, with
+#                                       handovers and missing holds
+#   known       22,894   53*            the same if every client knew an earlier epoch,
+#                                       with missing holds
+#   handover    91,930   90*            handovers among empty restarts, with any client
+#   finish      69,058   97*            missing holds, handovers and deleted keys
 set -euo pipefail
 cd "$(dirname "$0")/../docs/internals/model"
 only=${1:-.}
@@ -69,6 +73,7 @@ delay="$failover Nodes={x,y,z} Acks=0 Delay=2"
 acks="$failover Nodes={x,y,z} Acks=2 Delay=0"
 ack="$failover Nodes={x,y} Acks=1 Delay=0"
 grace='Owners={a,b} Lease=4 Period=2'
+brief='Owners={a,b} Lease=2 Period=2'
 
 # faults NAME... prints the constant Faults of Failover.tla and Grace.tla.
 faults() {
@@ -153,8 +158,10 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check holds 'acks' Failover "$acks $(faults split return)" none Exclusion
 	check holds 'ack' Failover "$ack $(faults split return overlap)" none Exclusion
 	check holds 'grace' Grace "$grace $(faults promotion unmarked restart flush newcomer)" none ExclusionWithEvidence
-	check holds 'marked' Grace "$grace $(faults promotion newcomer)" none Exclusion
-	check holds 'known' Grace "$grace $(faults promotion unmarked restart flush)" none Exclusion
+	check holds 'marked' Grace "$grace $(faults promotion handover newcomer finish)" none Exclusion
+	check holds 'known' Grace "$grace $(faults promotion unmarked restart flush finish)" none Exclusion
+	check holds 'handover' Grace "${brief/Lease=2/Lease=3} $(faults handover restart newcomer)" none ExclusionWithEvidence
+	check holds 'finish' Grace "$brief $(faults promotion handover restart delete finish)" none Protected
 
 	# Each mutation is a value of the constant Bug. Its comment gives the equivalent bug in
 	# the code.
@@ -283,6 +290,20 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	graced 'late Extend not verified' promotion
 	# A hold takes the epoch of its witness, although a flush may precede the witness.
 	graced 'epoch from the check' flush newcomer
+	# A replica that never was the master, or that has lost writes, also gives a receipt.
+	graced 'receipt without proof' promotion
+	# The receipt of a lossless failover ends the period of a lossy one just before it.
+	graced 'earlier period cut short' promotion handover
+	# The same if no witness ran in between, so the marker names the master before both.
+	bug Exclusion 'receipt of another master' Grace "$grace $(faults promotion handover)"
+	# A hold whose lock is missing keeps its trust window.
+	graced 'missing hold outlasts the period' promotion finish
+	# The late reply to an Extend prolongs such a hold.
+	bug Protected 'missing hold extended' Grace "$grace $(faults promotion delete finish)"
+	# Such a hold relies on a period that a receipt can still end.
+	bug Protected 'receipt ends a protecting period' Grace "$brief $(faults handover delete finish)"
+	# It relies on a period that began after the epoch had granted a lock.
+	bug Protected 'late period protects' Grace "$brief $(faults restart newcomer finish)"
 
 	# Each check removes one option or one condition of Failover.tla from a configuration
 	# that holds, and must find two holders. Omitting other faults shortens the search.
@@ -341,11 +362,15 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	probe NeverAfterGrace Grace "$grace $(faults promotion)"
 	check NeverRestored 'probe: NeverRestored' Grace "$grace $(faults promotion)" none then NeverRestored
 	check NeverRolledBack 'probe: NeverRolledBack' Grace "$grace $(faults promotion)" none then NeverRolledBack
+	# Work that continues without its lock, and a period that ends early under a holder.
+	probe NeverFinishing Grace "$grace $(faults promotion finish)"
+	check NeverEndedEarly 'probe: NeverEndedEarly' Grace "$grace $(faults handover)" none then NeverEndedEarly
 	# Known limits, which docs/internals/verification.md describes. TLC must confirm each.
 	check Count 'limit: a late copy raises the count' PlainLock "$alone" none Count
 	check PlaceKept 'limit: most of a quota was waited for' FairQueue "${mixed/Limit=TRUE/Limit=FALSE}" none PlaceKept
 	check Served 'limit: reads longer than the patience' ReadWrite "${turns/Read=1/Read=4}" none then Served
 	check Exclusion 'limit: no evidence of an empty restart' Grace "$grace $(faults restart newcomer)" none Exclusion
+	check Exclusion 'limit: a handover hides an empty restart' Grace "$grace $(faults restart handover)" none Exclusion
 }
 
 wait
