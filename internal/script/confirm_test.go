@@ -28,7 +28,7 @@ func TestARecoveryDelayKeepsItsStart(t *testing.T) {
 	for age, continues := range map[time.Duration]bool{time.Hour: true, 0: false} {
 		var p primaryState
 		p.recovery.Store(&RecoveryError{Since: since, Until: time.Now()})
-		_, _ = p.beginRecovery(age, time.Millisecond, false)
+		_, _ = p.beginRecovery(age, time.Millisecond, RecoveryError{})
 		if got := p.recovery.Load().Since.Equal(since); got != continues {
 			t.Errorf("a marker of age %v continues the delay: got %v, want %v", age, got, continues)
 		}

@@ -103,6 +103,11 @@ func TestAReceiptEndsOnlyThePeriodThatAwaitsIt(t *testing.T) {
 			h.ExecOn(h.old, "CLIENT", "KILL", "TYPE", "normal")
 			h.old = sibling
 		},
+		"only a new process has seen a flush": func(h *handover) {
+			h.ExecOn(h.old, "FLUSHALL")
+			h.newProcess()
+			h.ExecOn(h.old, "FAILOVER")
+		},
 		"a loss came just before": func(h *handover) {
 			client := h.newProcess()
 			h.newProcess()

@@ -37,15 +37,17 @@ end
 
 -- Applies the request to a grace period that has not ended. Returns the epoch's predecessor, or
 -- empty, and 1 if the period still awaits a receipt, otherwise 0.
-local function updatePeriod(marker, epoch, request)
+local function updatePeriod(marker, epoch, known, request)
   local name, predecessor, receipt = string.match(redis.call('HGET', marker, 'period') or '', '^(%w+) (%w+) (%S+)$')
   if name ~= epoch.name then return '', 0 end -- a client of an earlier release began this epoch
   if receipt == '-' then return predecessor, 0 end
-  if request.receipt == receipt then
+  -- The receipt says nothing about an epoch that was neither this one nor its predecessor.
+  local knowsOther = known and request.old == '0' and known.name ~= name and known.name ~= predecessor
+  if request.receipt == receipt and not knowsOther then
     epoch.ttl = 2 * request.life
     return '', 0
   end
-  if request.fix == '0' then return predecessor, 1 end
+  if request.fix == '0' and not knowsOther then return predecessor, 1 end
   redis.call('HSET', marker, 'period', name .. ' ' .. predecessor .. ' -')
   return predecessor, 0
 end
@@ -76,7 +78,7 @@ local function updateEpoch(marker, request, replication)
   if storedTTL == -2 then redis.call('PEXPIRE', marker, life) end
   if period then redis.call('HSET', marker, 'period', period) end
   local predecessor, awaitsReceipt
-  if epoch.ttl > 2 * life then predecessor, awaitsReceipt = updatePeriod(marker, epoch, request) end
+  if epoch.ttl > 2 * life then predecessor, awaitsReceipt = updatePeriod(marker, epoch, known, request) end
   if epoch.pause ~= '0' and epoch.ttl <= 2 * life then epoch.pause = 'over' end
 
   local user = epoch.user == request.token and epoch.user or '*'
