@@ -23,13 +23,15 @@ type evictionWatch struct {
 }
 
 // verifyAfterEviction starts a verification of the holds on the server of key, if that has
-// evicted keys since the previous one and the pace allows it.
+// evicted keys since the previous one and the pace allows it. That does not apply while locks are
+// endangered, because the server then has fewer than 1,000 keys with a TTL.
 func (b *Backend) verifyAfterEviction(s *watchedServer, key string) {
 	w, e := &b.failovers, &s.evictions
-	latest, now := b.Confirmer.LatestEviction(key), time.Now()
+	latest, endangered := b.Confirmer.LatestEviction(key)
+	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if e.running || !latest.After(e.verified) || now.Before(e.next) {
+	if e.running || !latest.After(e.verified) || now.Before(e.next) && !endangered {
 		return
 	}
 	w.start(s, &e.running, func() (symptom bool) {

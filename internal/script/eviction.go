@@ -27,6 +27,8 @@ const (
 	evictionWindow = 3 * time.Second
 	// readingInterval is the least time between two readings.
 	readingInterval = 250 * time.Millisecond
+	// holdersDelay is how long holders may need to notice an eviction.
+	holdersDelay = time.Second
 	// ampleMemory is more than a server is expected to fill between a reading and a loss.
 	ampleMemory = 256 << 20
 )
@@ -44,6 +46,7 @@ type memoryReading struct {
 	// Of the latest readings that found recent evictions, and evictions of an unknown age.
 	// Each is zero if there was none.
 	recentAt, undatedAt time.Time
+	delayUntil          time.Time // a reading from then on ends the readingDelay for the latter
 }
 
 // isDue reports whether the next witness should replace m, which may be nil. With a
@@ -70,14 +73,16 @@ func (m memoryReading) after(previous *memoryReading) *memoryReading {
 	// Another server has its own count, and a policy that evicts nothing reports none.
 	continues := previous != nil && previous.server == m.server && previous.policy != ""
 	if continues {
-		m.recentAt, m.undatedAt = previous.recentAt, previous.undatedAt
+		m.recentAt, m.undatedAt, m.delayUntil = previous.recentAt, previous.undatedAt, previous.delayUntil
 	}
 	switch {
 	case m.evicted == 0, continues && m.evicted == previous.evicted:
 	case continues && m.evicted > previous.evicted && m.sent.Sub(previous.sent) <= evictionWindow:
 		m.recentAt = m.sent
+	case continues && m.evicted > previous.evicted: // since this client was last in use
+		m.undatedAt, m.delayUntil = m.sent, m.sent.Add(holdersDelay)
 	default: // a count also falls in CONFIG RESETSTAT, or if witnesses overtake each other
-		m.undatedAt = m.sent
+		m.undatedAt, m.delayUntil = m.sent, m.sent.Add(readingInterval)
 	}
 	return &m
 }
@@ -111,7 +116,7 @@ func (m *memoryReading) refusal() error {
 	case m == nil || !m.endangered:
 	case m.sent.Sub(m.recentAt) < evictionWindow:
 		return evictionError(m.policy)
-	case m.sent.Sub(m.undatedAt) < readingInterval:
+	case m.sent.Before(m.delayUntil):
 		return readingDelay{&RecoveryError{Since: m.undatedAt, Until: m.sent.Add(readingInterval), Grace: true}}
 	}
 	return nil
@@ -120,7 +125,7 @@ func (m *memoryReading) refusal() error {
 // needsSecondReading reports whether a readingDelay has passed, and the next acquire has to send
 // the witness that decides. m may be nil.
 func (m *memoryReading) needsSecondReading() bool {
-	return m != nil && m.endangered && m.sent.Sub(m.undatedAt) < readingInterval && m.isDue()
+	return m != nil && m.endangered && m.sent.Before(m.delayUntil) && m.isDue()
 }
 
 // A readingDelay keeps new owners out until a second reading shows whether the server is still
@@ -164,13 +169,13 @@ func (f *Confirmer) EvictionPolicy(key string) string {
 }
 
 // LatestEviction returns when the client last learned of evictions on the server of key, or the
-// zero time.
-func (f *Confirmer) LatestEviction(key string) time.Time {
+// zero time. endangered is whether they are likely to have hit locks.
+func (f *Confirmer) LatestEviction(key string) (at time.Time, endangered bool) {
 	m := f.memoryOf(key)
 	if m.recentAt.After(m.undatedAt) {
-		return m.recentAt
+		return m.recentAt, m.endangered
 	}
-	return m.undatedAt
+	return m.undatedAt, m.endangered
 }
 
 // CheckEviction returns the error with which a master refuses new locks because it would evict

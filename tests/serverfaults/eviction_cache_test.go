@@ -24,6 +24,21 @@ func TestAHolderOnASharedCacheNoticesAnEvictionBeforeItsRenewal(t *testing.T) {
 	})
 }
 
+// Refusals end sooner than the pause after a verification of so many holds would.
+func TestVerificationsAreNotPacedWhileLocksAreEndangered(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		held := z.LockAll(z.DirectClient(holdfast.WithWatchdogTimeout(2*time.Hour)), fixture.NumberedNames("job:%d", 500))
+		fillMemory(z, "volatile-ttl", 10_000, 0)
+		z.Exec("PERSIST", fixture.EpochKey)
+		time.Sleep(2 * time.Second)
+		evict(z)
+		time.Sleep(time.Second)
+		z.Exec("DEL", "job:0")
+		evict(z)
+		z.Await(time.Second, "the hold is lost", held[0].Done())
+	})
+}
+
 // The leases are too long for a renewal, so each HEXISTS verifies a hold.
 func TestVerificationsAfterEvictionsArePacedByTheirSize(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {

@@ -134,7 +134,11 @@ func TestEarlierEvictionsOnlyDelayTheFirstAcquire(t *testing.T) {
 				z.MustUnlock(z.MustAcquire(f, fixture.SingleAttempt))
 				z.WantWithin(limit, what, start)
 			}
-			acquire("an idle client", 400*time.Millisecond, z.Lock.Lock)
+			start := time.Now()
+			acquire("an idle client", 1400*time.Millisecond, z.Lock.Lock)
+			if got := time.Since(start); got < time.Second {
+				t.Errorf("a client that has seen the count grow: got a delay of %v, want 1s for the holders", got)
+			}
 			for kind, open := range fixture.Acquirers {
 				f := open(z.DirectClient(opts...))
 				acquire(kind, 400*time.Millisecond, f)
