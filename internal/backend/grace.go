@@ -81,6 +81,17 @@ func (w *Wait) MeetGrace(err error) {
 	}
 }
 
+// graceAttemptLimit is how long an attempt may take that has waited for a grace period. All such
+// attempts begin together, so they need longer than a first one.
+const graceAttemptLimit = 2 * time.Second
+
+// beginAttemptAfterGrace lets the next attempt outlast the wait. It does nothing if w is nil.
+func (w *Wait) beginAttemptAfterGrace() {
+	if w != nil {
+		w.attempting.Store(int64(time.Since(w.start) + graceAttemptLimit)) // the timer allows for that when it fires
+	}
+}
+
 // IgnoreGrace makes the Wait stop looking for grace periods, because the call makes no more
 // attempts. It does nothing if w is nil.
 func (w *Wait) IgnoreGrace() {

@@ -42,6 +42,7 @@ type RetryState struct {
 	pollEnd      time.Time // of the interval that NextPoll has split; zero before that
 
 	ended      <-chan struct{} // ends the current pause early; nil unless that is for a recovery
+	inGrace    bool            // that recovery is a grace period
 	graceLimit time.Time       // by when the periods of AwaitGrace must end; zero before the first
 }
 
@@ -137,6 +138,9 @@ func (s *RetryState) Sleep(wait context.Context, d time.Duration, stop <-chan st
 	case <-stop:
 		return false
 	}
+	if s.inGrace {
+		s.Wait.beginAttemptAfterGrace()
+	}
 	return true
 }
 
@@ -199,7 +203,7 @@ const lastPollSlack = 10 * time.Millisecond
 // known end, so it does not count against the policy. Attempts during it acquire nothing, but
 // notice a change of server, and keep the error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
-	s.ended = nil
+	s.ended, s.inGrace = nil, false
 	if s.unrecognized.Record(script.IsUnrecognized(err)) {
 		return backoff.Stop
 	}
@@ -209,7 +213,7 @@ func (s *RetryState) nextPause(err error) time.Duration {
 		if s.KeptLease > 0 && recovery.Grace {
 			interval = min(interval, s.renewalInterval())
 		}
-		s.ended = recovery.Ended()
+		s.ended, s.inGrace = recovery.Ended(), recovery.Grace
 		return min(recovery.Left(), interval)
 	}
 	if rest := time.Until(s.pauseEnd); rest > 0 {

@@ -78,7 +78,8 @@ func (o *Owner) mayBeProtected() bool {
 // or its loss has another cause. The caller must then call limitToProtection. o.mu must be held.
 func (o *Owner) markMissing() bool {
 	hasWork := o.endCause == nil && !o.closed && time.Now().Before(o.trustedUntil) && slices.ContainsFunc(o.holds, (*Hold).hasCaller)
-	if !hasWork || o.forceAnnounced || o.foundOtherData.Load() {
+	leads := slices.ContainsFunc(o.holds, func(h *Hold) bool { return h.endless }) // it needs the period to stop
+	if !hasWork || leads || o.forceAnnounced || o.foundOtherData.Load() {
 		return false
 	}
 	o.missing = true

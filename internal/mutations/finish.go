@@ -2,6 +2,8 @@ package mutations
 
 // finish lists bugs in the handling of work that continues after a failover has lost its lock.
 var finish = []Mutation{
+	mutate("finish: a leader uses up the period", "TestALeaderWhoseLockIsMissing",
+		"h.endless = opts.Endless", ""),
 	mutate("finish: the work runs to the end of the period", "TestAMissingHoldEndsASecondBefore/promotion/plain",
 		"end := until.Add(-finishMargin)", "end := until"),
 	mutate("finish: a longer period prolongs the work", "TestALongerGracePeriodDoesNotProlong",
@@ -11,7 +13,7 @@ var finish = []Mutation{
 	mutate("finish: a missing owner is not verified again", "TestAMissingHoldThatNoGracePeriodProtects",
 		"if !o.isMissing() && o.recordNotHeld() == Lost {", "if o.isMissing() {\nreturn true\n} else {"),
 	mutate("finish: a force-unlocked hold continues", "TestAForceUnlockDuringTheGracePeriod",
-		"!hasWork || o.forceAnnounced", "!hasWork"),
+		"leads || o.forceAnnounced", "leads"),
 	mutate("finish: a failed release hides the loss", "TestTheFailedReleaseOfAMissingHold",
 		"reason, r.wasLost = Lost, true", "r.wasLost = false"),
 	mutate("finish: an inner Unlock cancels the outer work", "TestACallThatFindsTheLockMissing/plain",

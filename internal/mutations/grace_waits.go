@@ -2,12 +2,16 @@ package mutations
 
 // graceWaits lists bugs in how calls wait through a grace period.
 var graceWaits = []Mutation{
+	mutate("grace wait: the attempt after a period is cut short", "TestTheAttemptAfterAGracePeriod",
+		"s.Wait.beginAttemptAfterGrace()", ""),
+	mutate("grace wait: a token expires in the period", "TestAWaitingTakeUpKeepsTheLease",
+		"if r.untrusted || r.urgent {\n\t\treturn script", "if r.untrusted {\n\t\treturn script"),
 	mutate("grace wait: the period counts", "TestAWaitContinuesAfterAGracePeriod",
 		"max(w.wait+t.total, ", "max(w.wait, "),
 	mutate("grace wait: only errors show the period", "TestAWaitContinuesAfterAGracePeriod",
 		"latest = w.locks.LatestGrace()", ""),
 	mutate("grace wait: an early end wakes no call", "TestCallsWakeWhenAGracePeriodEndsEarly",
-		"s.ended = recovery.Ended()", ""),
+		"s.ended, s.inGrace = recovery.Ended(),", "s.ended, s.inGrace = nil,"),
 	mutate("grace wait: an early end wakes no single attempt", "TestCallsWakeWhenAGracePeriodEndsEarly",
 		"s.ended = grace.Ended()", ""),
 	mutate("grace wait: a short context expects no early end", "TestCallsWakeWhenAGracePeriodEndsEarly",

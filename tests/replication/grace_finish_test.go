@@ -230,7 +230,8 @@ func TestAQuorumHoldOutlastsAMissingMember(t *testing.T) {
 	}
 }
 
-func TestALeaderWhoseLockIsMissingLeadsUntilShortlyBeforeTheGracePeriodEnds(t *testing.T) {
+// A leader has no work that could finish, and may need the whole period to stop.
+func TestALeaderWhoseLockIsMissingIsCanceledImmediately(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchoverWith(t)
@@ -247,8 +248,6 @@ func TestALeaderWhoseLockIsMissingLeadsUntilShortlyBeforeTheGracePeriodEnds(t *t
 			}()
 		})
 		first := <-terms
-		time.Sleep(finishLimit - 100*time.Millisecond)
-		s.WantError("the first term", first.Err(), nil)
 		s.Await(time.Second, "the first term ends", first.Done())
 		<-terms
 		cancel()

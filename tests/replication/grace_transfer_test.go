@@ -63,6 +63,30 @@ func TestATakeUpThatGivesUpLeavesTheTokenValid(t *testing.T) {
 	})
 }
 
+// The client knows of the period, so it sends nothing unless the token would expire in it.
+func TestAWaitingTakeUpKeepsTheLeaseOfItsToken(t *testing.T) {
+	t.Parallel()
+	for _, lease := range []time.Duration{3 * time.Second, time.Hour} {
+		redistest.RunVirtual(t, lease.String(), func(t *testing.T) {
+			s := newSwitchoverWith(t)
+			client := s.newProcess()
+			token, err := holdfast.GiveAway(s.Ctx(), s.MustLock(client.RLock("orders")), lease)
+			s.WantError("GiveAway", err, nil)
+			losses["promotion"](s)()
+			_, err = withTimeout(client.RLock("other orders").Lock, 100*time.Millisecond)(s.Ctx())
+			wantUnavailable(s.Env, "another lock", err, "failover grace period")
+			w := s.StartAcquire(func(ctx context.Context, _ ...holdfast.AcquireOption) (holdfast.Hold, error) {
+				return holdfast.TakeUp(ctx, client.RLock("orders"), token)
+			})
+			time.Sleep(time.Second)
+			if got := s.TTL(); got < lease-2*time.Second {
+				t.Errorf("got a TTL of %v, want the token's lease of %v", got, lease)
+			}
+			s.AwaitAndUnlock(fixture.Grace, w)
+		})
+	}
+}
+
 func TestATakeUpThatMeetsARecoveryDelayLeavesTheTokenValid(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

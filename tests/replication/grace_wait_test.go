@@ -5,8 +5,11 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -47,6 +50,27 @@ func TestAShortWaitOutlastsAGracePeriod(t *testing.T) {
 		losses["promotion"](s)()
 		start := time.Now()
 		wantReturnAfter(s.Env, s.StartAcquire(open(client), holdfast.WithWait(time.Millisecond)), start, fixture.Grace, nil)
+	})
+}
+
+// All delayed calls reach the server together, which is then slow.
+func TestTheAttemptAfterAGracePeriodMayOutlastAShortWait(t *testing.T) {
+	forEachAcquirer(t, func(s *switchover, open fixture.Acquirer) {
+		rdb := s.Dial(s.Proxy.Addr())
+		var end atomic.Pointer[time.Time]
+		rdb.AddHook(redistest.Around(func(send func() error, _ ...redis.Cmder) error {
+			if until := end.Load(); until != nil {
+				time.Sleep(time.Until(*until))
+			}
+			return send()
+		}))
+		client := useServer(s.Env, s.NewClient(rdb))
+		losses["promotion"](s)()
+		w := s.StartAcquire(open(client), holdfast.WithWait(100*time.Millisecond))
+		time.Sleep(fixture.Grace - 100*time.Millisecond)
+		until := time.Now().Add(800 * time.Millisecond)
+		end.Store(&until)
+		s.AwaitAndUnlock(2*time.Second, w)
 	})
 }
 
