@@ -5,7 +5,7 @@ go 1.25.0
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
 	github.com/google/uuid v1.6.0
-	github.com/holdfast-go/holdfast v0.0.0-20270110035114-c9517a35139b
+	github.com/holdfast-go/holdfast v0.0.0-20270110104907-da87b29147e9
 	github.com/redis/go-redis/v9 v9.22.0
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
