@@ -126,6 +126,8 @@ func (f *Confirmer) processInOneCall(ctx context.Context, k *check, c *command) 
 			f.sharingFails.Store(true)
 		}
 		return f.judgeCheck(ctx, k, reply, []*command{c}), false
+	case IsPermissionDenied(err), isReply(err) && containsAny(err, crossSlotReplies):
+		refused = true // even if a hook has sent a copy, so that c looks unwritten
 	case c.last.written.Load() == 0:
 		refused = c.wasRefusedByHook() && !f.sharingWorks.Load()
 	case errors.Is(err, redis.Nil), !isReply(err), redis.IsAuthError(err), isUnauthenticated(err):

@@ -383,6 +383,28 @@ func TestALockWorksWithAHookThatRefusesTheMarker(t *testing.T) {
 	})
 }
 
+func TestALockWorksWithARestrictedACLAndAHookThatCopiesCommands(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("ACL", "SETUSER", "app", "on", ">secret", "&*", "+@all", "~orders*")
+		rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "app", "secret" })
+		rdb.AddHook(redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+			script, isScript := cmd.(interface{ SetVal(any) })
+			if !isScript || !strings.HasPrefix(cmd.Name(), "eval") {
+				return next(ctx, cmd)
+			}
+			args := slices.Clone(cmd.Args())
+			for i, arg := range args {
+				args[i] = fmt.Sprint(arg)
+			}
+			copied := redis.NewCmd(ctx, args...)
+			err := next(ctx, copied)
+			script.SetVal(copied.Val())
+			return err
+		}})
+		z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders"), fixture.SingleAttempt))
+	})
+}
+
 func TestABreakerForPipelinesStrandsNoHeldLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
