@@ -46,7 +46,6 @@ type memoryReading struct {
 	// Of the latest readings that found recent evictions, and evictions of an unknown age.
 	// Each is zero if there was none.
 	recentAt, undatedAt time.Time
-	delayUntil          time.Time // a reading from then on ends the readingDelay for the latter
 }
 
 // isDue reports whether the next witness should replace m, which may be nil. With a
@@ -73,16 +72,14 @@ func (m memoryReading) after(previous *memoryReading) *memoryReading {
 	// Another server has its own count, and a policy that evicts nothing reports none.
 	continues := previous != nil && previous.server == m.server && previous.policy != ""
 	if continues {
-		m.recentAt, m.undatedAt, m.delayUntil = previous.recentAt, previous.undatedAt, previous.delayUntil
+		m.recentAt, m.undatedAt = previous.recentAt, previous.undatedAt
 	}
 	switch {
 	case m.evicted == 0, continues && m.evicted == previous.evicted:
 	case continues && m.evicted > previous.evicted && m.sent.Sub(previous.sent) <= evictionWindow:
 		m.recentAt = m.sent
-	case continues && m.evicted > previous.evicted: // since this client was last in use
-		m.undatedAt, m.delayUntil = m.sent, m.sent.Add(holdersDelay)
 	default: // a count also falls in CONFIG RESETSTAT, or if witnesses overtake each other
-		m.undatedAt, m.delayUntil = m.sent, m.sent.Add(readingInterval)
+		m.undatedAt = m.sent
 	}
 	return &m
 }
@@ -116,7 +113,7 @@ func (m *memoryReading) refusal() error {
 	case m == nil || !m.endangered:
 	case m.sent.Sub(m.recentAt) < evictionWindow:
 		return evictionError(m.policy)
-	case m.sent.Before(m.delayUntil):
+	case m.sent.Sub(m.undatedAt) < holdersDelay:
 		return readingDelay{&RecoveryError{Since: m.undatedAt, Until: m.sent.Add(readingInterval), Grace: true}}
 	}
 	return nil
@@ -125,11 +122,11 @@ func (m *memoryReading) refusal() error {
 // needsSecondReading reports whether a readingDelay has passed, and the next acquire has to send
 // the witness that decides. m may be nil.
 func (m *memoryReading) needsSecondReading() bool {
-	return m != nil && m.endangered && m.sent.Before(m.delayUntil) && m.isDue()
+	return m != nil && m.endangered && m.sent.Sub(m.undatedAt) < holdersDelay && m.isDue()
 }
 
-// A readingDelay keeps new owners out until a second reading shows whether the server is still
-// evicting. It wraps a grace period, so that a call waits for it in the same way.
+// A readingDelay keeps new owners out until later readings show whether the server is still
+// evicting, and the holders have had time to notice. It wraps a grace period, so that a call waits for it in the same way.
 type readingDelay struct{ pause *RecoveryError }
 
 func (readingDelay) Error() string {

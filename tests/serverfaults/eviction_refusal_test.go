@@ -137,11 +137,11 @@ func TestEarlierEvictionsOnlyDelayTheFirstAcquire(t *testing.T) {
 			start := time.Now()
 			acquire("an idle client", 1400*time.Millisecond, z.Lock.Lock)
 			if got := time.Since(start); got < time.Second {
-				t.Errorf("a client that has seen the count grow: got a delay of %v, want 1s for the holders", got)
+				t.Errorf("an idle client: got a delay of %v, want 1s for the holders", got)
 			}
 			for kind, open := range fixture.Acquirers {
 				f := open(z.DirectClient(opts...))
-				acquire(kind, 400*time.Millisecond, f)
+				acquire(kind, 1400*time.Millisecond, f)
 				acquire(kind+" again", 100*time.Millisecond, f)
 				z.Exec("DEL", "orders", "holdfast_permits:{orders}")
 			}
