@@ -81,16 +81,9 @@ func (w *Wait) MeetGrace(err error) {
 	}
 }
 
-// graceAttemptLimit is how long an attempt may take that has waited for a grace period. All such
-// attempts begin together, so they need longer than a first one.
+// graceAttemptLimit is how long after a grace period a call that it has refused may get its next
+// reply. All such calls make their attempts together, so they need longer than a first one.
 const graceAttemptLimit = 2 * time.Second
-
-// beginAttemptAfterGrace lets the next attempt outlast the wait. It does nothing if w is nil.
-func (w *Wait) beginAttemptAfterGrace() {
-	if w != nil {
-		w.attempting.Store(int64(time.Since(w.start) + graceAttemptLimit)) // the timer allows for that when it fires
-	}
-}
 
 // IgnoreGrace makes the Wait stop looking for grace periods, because the call makes no more
 // attempts. It does nothing if w is nil.
@@ -134,7 +127,11 @@ func (w *Wait) discountGrace() (paused bool) {
 		return false
 	}
 	// What is left of the wait may be too short for an attempt.
-	w.discounted.Store(int64(max(w.wait+t.total, t.end.Sub(w.start)+FirstAttemptLimit)))
+	attempt := FirstAttemptLimit
+	if w.metGrace.Load() {
+		attempt = graceAttemptLimit
+	}
+	w.discounted.Store(int64(max(w.wait+t.total, t.end.Sub(w.start)+attempt)))
 	return left > 0
 }
 

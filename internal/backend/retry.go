@@ -42,7 +42,6 @@ type RetryState struct {
 	pollEnd      time.Time // of the interval that NextPoll has split; zero before that
 
 	ended      <-chan struct{} // ends the current pause early; nil unless that is for a recovery
-	inGrace    bool            // that recovery is a grace period
 	graceLimit time.Time       // by when the periods of AwaitGrace must end; zero before the first
 }
 
@@ -63,7 +62,7 @@ func (s *RetryState) RecordBusy() {
 // because a caller makes no attempts while it is behind others in the local wait queue.
 // The exception is a polling call's last attempt, which has too little time to tell.
 func (s *RetryState) RecordError(err error, interrupted bool) {
-	s.Wait.EndFirstAttempt()
+	s.Wait.endAttempt(script.GraceOf(err) != nil)
 	if interrupted && (IsRecent(s.busyAt) || !s.pollEnd.IsZero() || s.lastErr != nil) {
 		return
 	}
@@ -138,9 +137,6 @@ func (s *RetryState) Sleep(wait context.Context, d time.Duration, stop <-chan st
 	case <-stop:
 		return false
 	}
-	if s.inGrace {
-		s.Wait.beginAttemptAfterGrace()
-	}
 	return true
 }
 
@@ -203,7 +199,7 @@ const lastPollSlack = 10 * time.Millisecond
 // known end, so it does not count against the policy. Attempts during it acquire nothing, but
 // notice a change of server, and keep the error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
-	s.ended, s.inGrace = nil, false
+	s.ended = nil
 	if s.unrecognized.Record(script.IsUnrecognized(err)) {
 		return backoff.Stop
 	}
@@ -213,7 +209,7 @@ func (s *RetryState) nextPause(err error) time.Duration {
 		if s.KeptLease > 0 && recovery.Grace {
 			interval = min(interval, s.renewalInterval())
 		}
-		s.ended, s.inGrace = recovery.Ended(), recovery.Grace
+		s.ended = recovery.Ended()
 		return min(recovery.Left(), interval)
 	}
 	if rest := time.Until(s.pauseEnd); rest > 0 {

@@ -40,7 +40,7 @@ type Wait struct {
 	attempted  atomic.Bool
 	prolonged  atomic.Int64 // the least duration; see Prolong
 	discounted atomic.Int64 // the duration with its grace periods, or 0
-	attempting atomic.Int64 // the least duration until the current attempt ends; see beginAttemptAfterGrace
+	metGrace   atomic.Bool  // in the latest attempt
 
 	mu       sync.Mutex
 	timed    context.Context // nil until the timer has started
@@ -69,7 +69,7 @@ func NewWait(parent context.Context, wait time.Duration, locks Locks, clients ..
 
 // limit returns the duration that currently applies.
 func (w *Wait) limit() time.Duration {
-	wait := max(w.wait, time.Duration(w.prolonged.Load()), time.Duration(w.discounted.Load()), time.Duration(w.attempting.Load()))
+	wait := max(w.wait, time.Duration(w.prolonged.Load()), time.Duration(w.discounted.Load()))
 	if w.attempted.Load() {
 		return wait
 	}
@@ -130,11 +130,13 @@ func (w *Wait) Cancel() {
 
 // EndFirstAttempt records that the call has found the lock busy or has seen an error. That
 // also ends the first attempt after a grace period. It does nothing if w is nil.
-func (w *Wait) EndFirstAttempt() {
+func (w *Wait) EndFirstAttempt() { w.endAttempt(false) }
+
+func (w *Wait) endAttempt(metGrace bool) {
 	if w == nil {
 		return
 	}
-	if wasFirst := !w.attempted.Swap(true); w.attempting.Swap(0) != 0 || wasFirst {
+	if wasFirst := !w.attempted.Swap(true); w.metGrace.Swap(metGrace) != metGrace || wasFirst {
 		w.update()
 	}
 }

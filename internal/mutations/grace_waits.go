@@ -3,7 +3,7 @@ package mutations
 // graceWaits lists bugs in how calls wait through a grace period.
 var graceWaits = []Mutation{
 	mutate("grace wait: the attempt after a period is cut short", "TestTheAttemptAfterAGracePeriod",
-		"s.Wait.beginAttemptAfterGrace()", ""),
+		"attempt = graceAttemptLimit", ""),
 	mutate("grace wait: a token expires in the period", "TestAWaitingTakeUpKeepsTheLease",
 		"if r.untrusted || r.urgent {\n\t\treturn script", "if r.untrusted {\n\t\treturn script"),
 	mutate("grace wait: the period counts", "TestAWaitContinuesAfterAGracePeriod",
@@ -11,7 +11,7 @@ var graceWaits = []Mutation{
 	mutate("grace wait: only errors show the period", "TestAWaitContinuesAfterAGracePeriod",
 		"latest = w.locks.LatestGrace()", ""),
 	mutate("grace wait: an early end wakes no call", "TestCallsWakeWhenAGracePeriodEndsEarly",
-		"s.ended, s.inGrace = recovery.Ended(),", "s.ended, s.inGrace = nil,"),
+		"s.ended = recovery.Ended()", ""),
 	mutate("grace wait: an early end wakes no single attempt", "TestCallsWakeWhenAGracePeriodEndsEarly",
 		"s.ended = grace.Ended()", ""),
 	mutate("grace wait: a short context expects no early end", "TestCallsWakeWhenAGracePeriodEndsEarly",
