@@ -82,7 +82,7 @@ var grace = []Mutation{
 	mutate("grace: a new slot map ends the search for the marker", "TestASlotMapThatChanges",
 		"if !f.topology.routesTo(node, key) {", "if false {"),
 	mutate("grace: the shards of a proxy look like a failover", "TestTheShardsBehindAProxy",
-		" && !f.probed.Load()", " && false"),
+		"discarded && !f.probed.Load()", "discarded && false"),
 	mutate("grace: a doubt hides a failover", "TestAProxyThatChangesMasters",
 		"return w.confirmer.sendWitness(ctx, w.server)", "return r, refusal{}, nil"),
 	mutate("grace: a release does not follow its acquire", "TestAReleasePassesThroughTheSameKindOfHook",

@@ -18,11 +18,13 @@ func (f *Confirmer) suspectsProxy(s *sighting, now churn) bool {
 // different servers. Only the Redis client's own timeouts bound the call.
 func (w *Witness) resolveDoubt() {
 	f := w.confirmer
-	f.probeOnce.Do(func() {
+	f.probing <- struct{}{}
+	defer func() { <-f.probing }()
+	if !f.probed.Load() {
 		defer f.probed.Store(true)
 		routes := []string{w.route, w.server.sighting.Load().route}
 		_, _ = f.topology.probeAndLearn(w.server.to, &keySpace{like: w.route}, routes) // it records any proxy
-	})
+	}
 }
 
 // recordAfterDoubt is record, except that it resolves a doubt and sends another witness. The reading
