@@ -182,7 +182,7 @@ func (f *Confirmer) processWithSeparateCheck(ctx context.Context, k *check, comm
 	switch {
 	case wasExecuted(c) && !plain:
 		return f.judgeCheck(ctx, k, parseReply(c.Val()), commands)
-	case ConnectionLost(c.Err()):
+	case ConnectionLost(c.Err()), !plain && IsPermissionDenied(c.Err()):
 		return f.judge(p, slices.ContainsFunc(commands, wasExecuted), reading{}, refusal{}, c.Err())
 	}
 	isSameServer := plain && !c.last.rewritten.Load() && k.isSameServer()
