@@ -2,6 +2,7 @@ package fairlock
 
 import (
 	"context"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -23,13 +24,14 @@ const (
 )
 
 // stepOf returns the step that a command performs, if it runs a single operation. The
-// arguments of such an EVALSHA are the hash, the number 3, three keys, the script's ARGV
-// (see fairlock/acquire.lua) and the name of the operation.
+// arguments of such an EVALSHA are the hash, the number of keys, the keys, the script's ARGV
+// (see fairlock/acquire.lua), any check, and the name of the operation.
 func stepOf(c faultproxy.Command) (s step, ok bool) {
 	if c.Name != "EVALSHA" || len(c.Args) < 6 {
 		return 0, false
 	}
-	switch argv := c.Args[5:]; c.Args[len(c.Args)-1] {
+	keyCount, _ := strconv.Atoi(c.Args[1])
+	switch argv := c.Args[2+keyCount:]; c.Args[len(c.Args)-1] {
 	case "fairlock.release":
 		return stepRelease, true
 	case "fairlock.acquire":

@@ -161,12 +161,14 @@ func TestChecksAreBatchedAndEndWithTheirHolds(t *testing.T) {
 			holds, _ = append(holds, h), h.Done()
 		}
 		time.Sleep(settled)
-		checks, requests := z.CommandCount("hexists"), z.RequestCount()
+		// The proxy probe uses EVAL once a minute, and so can fall into the rounds twice.
+		countRequests := func() int64 { return z.RequestCount() - int64(z.CommandCount("eval")) }
+		checks, requests := z.CommandCount("hexists"), countRequests()
 		time.Sleep(rounds * checkInterval)
 		if got := z.CommandCount("hexists") - checks; got < n*rounds || got > n*(rounds+1) {
 			z.Errorf("got %d checks, want %d to %d", got, n*rounds, n*(rounds+1))
 		}
-		if got := z.RequestCount() - requests; got > n*rounds/4 {
+		if got := countRequests() - requests; got > n*rounds/4 {
 			z.Errorf("got %d requests, want at most %d", got, n*rounds/4)
 		}
 		z.UnlockAll(holds)

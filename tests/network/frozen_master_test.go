@@ -152,7 +152,7 @@ func TestARefusedSecondProbeDoesNotFailTheFirstLock(t *testing.T) {
 			}
 			return send()
 		}))
-		c.MustUnlock(c.MustLock(c.NewClient(rdb).RLock("{b}"), holdfast.WithWait(0)))
+		c.MustUnlock(c.MustLock(c.NewClient(rdb).FairLock("{b}"), holdfast.WithWait(0))) // which waits for the probe
 		if n := probes.Load(); n < 2 {
 			t.Errorf("got %d probes, want several", n)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The restart deletes every lock. The holder detects that by its next renewal, both Err
-// and Unlock report ErrLost, and the lock is not recreated.
+// The restart deletes every lock. The hold ends with its trust window, which the grace period
+// protects. Both Err and Unlock report ErrLost, and the lock is not recreated.
 func TestARestartWithoutPersistenceLosesTheHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -20,7 +20,7 @@ func TestARestartWithoutPersistenceLosesTheHold(t *testing.T) {
 		if err := z.Server.Restart(); err != nil {
 			z.Fatal(err)
 		}
-		z.Await(1500*time.Millisecond, "the hold is lost", h.Done())
+		z.Await(3*time.Second, "the hold is lost", h.Done())
 		z.WantError("Err", h.Err(), holdfast.ErrLost)
 		z.WantError("Unlock", h.Unlock(z.Ctx()), holdfast.ErrLost)
 		z.AwaitFree(fixture.Slack)

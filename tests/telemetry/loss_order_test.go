@@ -337,6 +337,7 @@ func TestBlockedSinksDelayTheReportOfALossBy100ms(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		gate := newGate(z)
 		c := z.DirectClient(gate.Logger(slog.DiscardHandler), gate.Exporter(), gate.Meter(noop.NewMeterProvider()))
+		z.MustUnlock(z.MustLock(c.RLock("orders"))) // a later change of the pool would need a witness
 		first, second := z.MustLock(c.RLock("orders")), z.MustLock(c.RLock("stock"))
 		z.Exec("FLUSHALL")
 		gate.Block()
