@@ -171,8 +171,8 @@ func TestARealErrorStillFailsItsRedisSpan(t *testing.T) {
 	for _, span := range s.requestSpans() {
 		failed[span.Name()] = strings.HasPrefix(span.Status().Description, "NOPERM")
 	}
-	if !failed["redis.pipeline evalsha eval"] || !failed[tracing.SpanAcquire] {
-		t.Errorf("got NOPERM on %v, want it on the pipeline and lock.acquire", failed)
+	if !failed["evalsha"] || !failed[tracing.SpanAcquire] {
+		t.Errorf("got NOPERM on %v, want it on evalsha and lock.acquire", failed)
 	}
 }
 

@@ -215,8 +215,16 @@ func (s *RetryState) nextPause(err error) time.Duration {
 	if rest := time.Until(s.pauseEnd); rest > 0 {
 		return rest
 	}
-	return s.backOff.Next(s.Backend.Retry)
+	pause := s.backOff.Next(s.Backend.Retry)
+	if pause > handoverPause && cmp.Or(s.Server, s.Backend).Confirmer.IsHandingOver(receiptWindow) {
+		return handoverPause
+	}
+	return pause
 }
+
+// handoverPause is the longest pause just after a planned failover. The policy's pauses would
+// double the time that the address needs to move.
+const handoverPause = 50 * time.Millisecond
 
 // renewalInterval returns how often a call with a KeptLease makes an attempt at least.
 func (s *RetryState) renewalInterval() time.Duration { return max(s.KeptLease/3, MinPollInterval) }

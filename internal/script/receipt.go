@@ -2,6 +2,7 @@ package script
 
 import (
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -29,10 +30,17 @@ func (f *Confirmer) takeReceipt(err error) error {
 	if !found {
 		return err
 	}
-	if f.topology.nodes == nil {
+	if f.topology.nodes == nil && f.receiptFor(f.markers.single) != receipt {
 		f.receipts.Store(f.markers.single, receipt)
+		f.receiptTaken.Store(sinceEpoch(time.Now()))
 	}
 	return replyError(message)
+}
+
+// IsHandingOver reports whether the client's master has given it a new receipt within d. Its
+// successor is ready then, and the address is about to move.
+func (f *Confirmer) IsHandingOver(d time.Duration) bool {
+	return f.receiptTaken.Load() > sinceEpoch(time.Now().Add(-d))
 }
 
 // receiptFor returns the latest receipt of a master that has had marker, or "".

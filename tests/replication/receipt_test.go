@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
@@ -81,6 +82,24 @@ func TestALosslessFailoverEndsTheGracePeriodEarly(t *testing.T) {
 		})
 		z.MustUnlock(z.MustLock(client.RLock("{a}:free")))
 		z.MustUnlock(held)
+	})
+}
+
+// The policy would pause for an hour after the old master's refusal.
+func TestACallRetriesSoonAfterAPlannedFailover(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		moves := time.Now().Add(200 * time.Millisecond)
+		rdb := z.Dial(z.Server.Addr())
+		rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
+			if cmd.Name() == "evalsha" && time.Now().Before(moves) {
+				return fixture.ErrorReply("READONLY You can't write against a read only replica. receipt abc")
+			}
+			return nil
+		}))
+		client := z.NewClient(rdb, holdfast.WithRetry(func() backoff.BackOff { return backoff.NewConstantBackOff(time.Hour) }))
+		z.MustUnlock(z.MustLock(client.RLock("orders"), holdfast.WithWait(300*time.Millisecond)))
 	})
 }
 
