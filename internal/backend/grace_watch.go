@@ -3,14 +3,15 @@ package backend
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// The receipt that ends a grace period early comes within moments, or not at all. Later on, the
-// attempts of waiting calls and the witnesses of holders still notice it.
+// The receipt that ends a grace period early usually comes within receiptWindow, or not at all.
+// The client looks for it at short intervals until then, and at doubling ones afterward.
 const (
 	firstReceiptPoll = 20 * time.Millisecond
 	maxReceiptPoll   = 160 * time.Millisecond
@@ -27,8 +28,11 @@ func (b *Backend) watchGrace(marker string, grace *script.RecoveryError) {
 	if !grace.AwaitsReceipt {
 		return
 	}
-	go func() { // ends after receiptWindow, or with Close; the Redis client's timeouts bound FetchReceipt
-		for pause := firstReceiptPoll; time.Since(grace.Since) < receiptWindow; pause = min(2*pause, maxReceiptPoll) {
+	go func() { // ends with the period, or with Close; the Redis client's timeouts bound FetchReceipt
+		for pause := firstReceiptPoll; pause < grace.Left(); pause *= 2 {
+			if time.Since(grace.Since) < receiptWindow {
+				pause = min(pause, maxReceiptPoll)
+			}
 			if !b.Sleep(b.Running, pause, grace.Ended()) || !b.Confirmer.AwaitsReceipt(marker) {
 				return
 			}
@@ -45,6 +49,7 @@ const witnessTimeout = 500 * time.Millisecond
 type protectionQueries struct {
 	mu      sync.Mutex
 	waiting map[string][]func(until time.Time)
+	running []chan struct{} // each is closed when the callbacks of one witness have returned
 }
 
 // Protection calls decide with the result of script.Confirmer.Protection. If that needs a witness,
@@ -64,9 +69,12 @@ func (b *Backend) Protection(key string, decide func(until time.Time)) {
 	if q.waiting[server] = append(q.waiting[server], decide); len(q.waiting[server]) > 1 {
 		return
 	}
+	done := make(chan struct{})
+	q.running = append(slices.DeleteFunc(q.running, func(c chan struct{}) bool { return IsClosed(c) }), done)
 	b.Background.Add()
 	go func() { // Close stops it and waits for it
 		defer b.Background.Remove()
+		defer close(done)
 		ctx, cancel := context.WithTimeout(b.Holding, witnessTimeout)
 		defer cancel()
 		witness := b.Confirmer.ProtectingWitness(key)
@@ -79,6 +87,17 @@ func (b *Backend) Protection(key string, decide func(until time.Time)) {
 			decide(until)
 		}
 	}()
+}
+
+// AwaitProtections waits until the callbacks of all earlier calls of Protection have returned, which
+// takes at most witnessTimeout. A batch worker must not call it.
+func (b *Backend) AwaitProtections() {
+	b.protections.mu.Lock()
+	running := slices.Clone(b.protections.running)
+	b.protections.mu.Unlock()
+	for _, done := range running {
+		<-done
+	}
 }
 
 // sendWitness returns the reply to w. Unlike Exec, it does not extend the failover watch.

@@ -2,6 +2,8 @@ package mutations
 
 // finish lists bugs in the handling of work that continues after a failover has lost its lock.
 var finish = []Mutation{
+	mutate("finish: a group's ErrLost precedes the end of its hold", "TestANestedCallOfAMultiLockReports",
+		"b.AwaitProtections()", "_ = b"),
 	mutate("finish: a leader uses up the period", "TestALeaderWhoseLockIsMissing",
 		"h.endless = opts.Endless", ""),
 	mutate("finish: the work runs to the end of the period", "TestAMissingHoldEndsASecondBefore/promotion/plain",

@@ -285,3 +285,41 @@ func TestMissingHoldsShareAWitness(t *testing.T) {
 		}
 	})
 }
+
+// A new connection makes the client ask whether a grace period protects the missing lock.
+func TestANestedCallOfAMultiLockReportsALossOnlyAfterTheOuterHoldHasEnded(t *testing.T) {
+	t.Parallel()
+	for _, call := range []string{"Lock", "Unlock"} {
+		redistest.RunVirtual(t, call, func(t *testing.T) {
+			z := fixture.New(t)
+			rdb := z.Dial(z.Server.Addr())
+			rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+				if strings.Contains(fmt.Sprint(cmds), "fix=1") {
+					time.Sleep(100 * time.Millisecond)
+				}
+				return send()
+			}))
+			client := z.NewClient(rdb)
+			lock := client.MultiLock(client.RLock("orders"), client.RLock("stock"))
+			outer := z.MustLock(lock)
+			inner, err := lock.Lock(outer.Context(z.Ctx()))
+			z.WantError("the reentry", err, nil)
+			if call == "Lock" {
+				z.MustUnlock(inner)
+			}
+			z.Exec("DEL", "orders")
+			for range rdb.PoolStats().TotalConns + 1 {
+				conn := rdb.Conn()
+				defer conn.Close()
+				z.WantError("PING", conn.Ping(z.Ctx()).Err(), nil)
+			}
+			if call == "Lock" {
+				_, err = lock.Lock(outer.Context(z.Ctx()))
+			} else {
+				err = inner.Unlock(z.Ctx())
+			}
+			z.WantError(call, err, holdfast.ErrLost)
+			z.WantError("the outer hold", outer.Err(), holdfast.ErrLost)
+		})
+	}
+}
