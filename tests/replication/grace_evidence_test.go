@@ -140,6 +140,7 @@ func TestLocksWorkWhereTheGracePeriodIsInactive(t *testing.T) {
 			var log fixture.Log
 			rdb := z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.Username, o.Password = "app", "secret" })
 			client := useServer(z, z.NewClient(rdb, append(c.opts, holdfast.WithLogger(log.Logger()))...))
+			time.Sleep(time.Second) // the client tests its hooks in the background
 			before := z.Proxy.Seen()
 			for range 20 {
 				wantNoGrace(z, client)
